@@ -3,7 +3,8 @@
 use lock_core::kit::{Cause, SERVER_FULL, UNKNOWN_ANSWER};
 use lock_core::{Effect, Error, ErrorKind};
 use lock_sql::{
-    connect_error, connecting_failed, connection_broke, connection_closed, message, rejected, unlisted_kind,
+    connect_error, connecting_failed, connection_broke, connection_closed, is_tls_error, message, rejected,
+    unlisted_kind,
 };
 use sqlx::error::DatabaseError;
 use sqlx::postgres::PgDatabaseError;
@@ -203,6 +204,11 @@ fn known_connect_error(server: &str, error: &sqlx::Error) -> Option<Error> {
         Some("42501") => refuse(ErrorKind::Denied, "this user may not connect to the database"),
         Some("53300") => refuse(ErrorKind::Unavailable, SERVER_FULL).with_cause(Cause::ServerFull),
         Some(sqlstate) if sqlstate.starts_with("57P") => refuse(ErrorKind::Unavailable, "the server is not ready"),
+        // The user may not know of the CA file that refused the server.
+        None if is_tls_error(error) && text.contains("UnknownIssuer") => refuse(
+            ErrorKind::Denied,
+            "the TLS handshake failed with the CA of ca=, PGSSLROOTCERT or ~/.postgresql/root.crt, or else the system's",
+        ),
         None if text.contains("unsupported authentication method") => {
             refuse(ErrorKind::Denied, "the server's login method is not supported; use a password or a certificate")
         }

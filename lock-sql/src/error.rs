@@ -140,7 +140,8 @@ pub fn reconnect_error(error: Error) -> Error {
 }
 
 /// sqlx reports a failed handshake as invalid data.
-fn is_tls_error(error: &sqlx::Error) -> bool {
+/// Returns true if the TLS handshake failed.
+pub fn is_tls_error(error: &sqlx::Error) -> bool {
     match error {
         sqlx::Error::Tls(_) => true,
         sqlx::Error::Io(error) => error.kind() == std::io::ErrorKind::InvalidData,

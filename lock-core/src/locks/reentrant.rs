@@ -1,11 +1,13 @@
 //! [`Reentrant`]: the forms of `run` that work can call for a name that it holds.
 
 use std::future::Future;
+use std::mem;
 use std::pin::pin;
 
 use super::acquisition::Acquisition;
 use super::guard::Guard;
 use super::guard::sealed::Held;
+use super::held_lease::HeldLease;
 use super::leases::HasLeases as _;
 use super::level::Turn;
 use super::lock::Lock;
@@ -201,6 +203,22 @@ async fn run_or_skip<H: Held, T>(wanted: Acquisition<'_>, work: Box<impl AsyncFn
 async fn run_in_turn<H: Held, T>(turn: &Turn<'_>, work: Box<impl AsyncFnOnce(&H) -> T>) -> Result<T> {
     let guard = H::of(turn.lease())?;
     let leases = guard.leases();
-    let ended = leases.run(turn.begin(), pin!(async { (*work)(&guard).await })).await;
+    let watched_work = pin!(async {
+        let unfinished = Unfinished(guard.lease());
+        let output = (*work)(&guard).await;
+        mem::forget(unfinished);
+        output
+    });
+    let ended = leases.run(turn.begin(), watched_work).await;
     conclude(ended, Ok(()))?.discard_if_lost()
+}
+
+/// Keeps the abandonment mark if a re-entry's work is cancelled half-way. Otherwise the enclosing work would return, and
+/// its release would remove the mark.
+struct Unfinished<'a>(&'a HeldLease);
+
+impl Drop for Unfinished<'_> {
+    fn drop(&mut self) {
+        self.0.mark_abandoned();
+    }
 }

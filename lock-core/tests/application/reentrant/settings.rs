@@ -90,3 +90,28 @@ async fn maximum_hold_starts_with_the_turn_and_covers_deeper_work() {
     };
     assert_eq!(locks.lock(NAME).run_owned(|_| work).await.unwrap(), 2 * SECOND);
 }
+
+#[tokio::test(start_paused = true)]
+async fn inner_work_that_is_cut_short_is_reported_to_the_next_holder() {
+    for (work_seconds, is_reported) in [(1, false), (9, true)] {
+        let (locks, other) = processes();
+        let outer = locks.lock(NAME).detect_abandonment();
+        let inner = outer.clone().at_most(2 * SECOND).reentrant();
+        let ended = outer.run_owned(|_| inner.run(async |_| sleep(work_seconds * SECOND).await)).await.unwrap();
+        assert_eq!(ended.is_err(), is_reported);
+        let next = other.lock(NAME).detect_abandonment().acquire().await.unwrap();
+        assert_eq!(next.abandoned_by().is_some(), is_reported, "after {work_seconds} s of work");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn waived_hold_does_not_refuse_the_next_reentry() {
+    let (locks, other) = processes();
+    let lock = locks.lock(NAME).hold_at_least(TTL).reentrant();
+    let work = async |_: &FencedGuard| {
+        lock.run(async |guard| guard.waive_hold()).await?;
+        lock.run(async |_| {}).await
+    };
+    lock.run(work).await.unwrap().unwrap();
+    assert!(is_free(&other, NAME).await);
+}
