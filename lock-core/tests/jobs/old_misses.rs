@@ -91,6 +91,24 @@ async fn pauses_are_no_misses_even_if_they_are_forgotten() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn regular_pauses_do_not_hide_a_shorter_outage() {
+    let store = store();
+    let run_and_pause = async || {
+        run_for(1, &hourly(&store)).await;
+        assert!(store.locks().pause_job("job", 150 * MINUTE).await.unwrap());
+        sleep(3 * HOUR).await;
+    };
+    for _ in 0..17 {
+        run_and_pause().await;
+    }
+    run_for(1, &hourly(&store)).await;
+    sleep(HOUR).await;
+    run_and_pause().await;
+    run_for(70, &hourly(&store)).await;
+    assert_eq!(problem_since(&store, hour(0)).await, Some((JobState::Missed, hour(17 * 4 + 1))));
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_skips_beyond_the_grace_are_misses() {
     for (grace, left_out, expected) in [(90, 1, None), (150, 2, None), (90, 2, Some(hour(1))), (120, 2, Some(hour(1)))]
     {

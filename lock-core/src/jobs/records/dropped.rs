@@ -34,11 +34,15 @@ impl Dropped {
     }
 
     /// Adds a period. The `recorded` periods have run too, but keep their records, as old failures do.
-    pub(super) fn add(&mut self, period: Span, recorded: &[Span]) {
+    pub(super) fn add(&mut self, period: Span, recorded: &[Span], paused: &[Span]) {
         period.join_into(&mut self.0);
         if self.0.len() > RANGES_KEPT {
             // Closing such a gap refuses no period that never ran.
             self.close_smallest_gap(|gap| gap.covered_by(recorded).is_some());
+        }
+        if self.0.len() > RANGES_KEPT {
+            // Closing such a gap hides no miss. Otherwise nightly pauses would displace a shorter outage.
+            self.close_smallest_gap(|gap| !gap.touches(period) && is_paused(*gap, period, paused));
         }
         if self.0.len() > RANGES_KEPT {
             // A backfill continues on one side of this period, so those two gaps stay open.
@@ -81,6 +85,13 @@ impl Dropped {
     fn gaps(&self) -> impl Iterator<Item = Span> {
         self.0.windows(2).map(|pair| Span { from_ms: pair[0].until_ms, until_ms: pair[1].from_ms })
     }
+}
+
+/// True if the job was paused at each start in `gap`. A pause may end during the last period, which is taken to be as
+/// long as `period`.
+fn is_paused(gap: Span, period: Span, paused: &[Span]) -> bool {
+    let last_start_ms = gap.until_ms.saturating_sub(period.until_ms.saturating_sub(period.from_ms)).max(gap.from_ms);
+    Span { from_ms: gap.from_ms, until_ms: last_start_ms + 1 }.covered_by(paused).is_some()
 }
 
 #[derive(Serialize, Deserialize)]

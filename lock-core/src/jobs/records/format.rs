@@ -175,7 +175,7 @@ pub(crate) fn encode(contents: &Contents) -> Option<String> {
     if contents.is_empty() && copies.is_none() {
         return None;
     }
-    let mut retained = Retained::within_limits(runs, earlier_ids, definitions);
+    let mut retained = Retained::within_limits(runs, earlier_ids, definitions, pauses);
     loop {
         let carrier = retained.earlier_ids.carrier();
         let stored = Stored {

@@ -52,7 +52,7 @@ fn rebuild(schedule: &Schedule, runs: &[RunRecord]) -> Option<Definition> {
         definition.changed_ms = 0;
     }
     if let Some(span) = possibly_dropped(&own, &others) {
-        definition.dropped.add(span, &[]);
+        definition.dropped.add(span, &[], &[]);
     }
     Some(definition)
 }

@@ -4,6 +4,7 @@
 //! times of its schedule.
 
 use super::earlier_ids::EarlierIds;
+use super::pause::Pauses;
 use super::record::{RunRecord, is_from_digest};
 use super::selection::{Need, Selection, Surplus};
 use super::span::Span;
@@ -20,6 +21,7 @@ pub(super) struct Retained<'a> {
     pub(super) runs: Vec<&'a RunRecord>,
     pub(super) earlier_ids: EarlierIds,
     pub(super) definitions: Definitions,
+    pauses: &'a Pauses,
 }
 
 impl<'a> Retained<'a> {
@@ -27,9 +29,10 @@ impl<'a> Retained<'a> {
         runs: &'a [RunRecord],
         earlier_ids: &EarlierIds,
         definitions: &Definitions,
+        pauses: &'a Pauses,
     ) -> Retained<'a> {
         let mut retained =
-            Retained { runs: Vec::new(), earlier_ids: earlier_ids.clone(), definitions: definitions.clone() };
+            Retained { runs: Vec::new(), earlier_ids: earlier_ids.clone(), definitions: definitions.clone(), pauses };
         for run in runs {
             if is_from_digest(run) {
                 // A cancelled retry has put back what it replaced.
@@ -104,7 +107,9 @@ impl<'a> Retained<'a> {
         let Some(period) = period_of(run) else { return };
         let own_old_runs = old_runs.iter().copied().filter(|other| other.schedule == run.schedule);
         let recorded: Vec<_> = own_old_runs.filter_map(period_of).collect();
-        definition.dropped.add(period, &recorded);
+        let mut paused = self.pauses.spans();
+        paused.extend(&definition.excused);
+        definition.dropped.add(period, &recorded, &paused);
 
         // A fast clock runs times that have not come yet. Once its last record is gone, they must be able to run again.
         let now_ms = self.runs.last().map_or(u64::MAX, |last| last.last_use_ms());
