@@ -10,7 +10,7 @@ use rusqlite::types::Value;
 use crate::compat::program::Program;
 use crate::compat::releases::fixture_name;
 use crate::compat::stored::{Store, assert_taken, load, store_tests};
-use crate::compat::text::{fixture, fixture_path, pinned};
+use crate::compat::text::{fixture, fixture_path, pinned, replace};
 
 struct Sqlite(tempfile::TempDir);
 
@@ -63,6 +63,11 @@ impl Store for Sqlite {
     /// The entries of later releases last only while their process holds a kernel lock.
     fn can_load_waiters(release: &str) -> bool {
         release == "0.1.0c"
+    }
+
+    /// A minimum hold also has its time of day, which 0.1.9 ignores.
+    fn mask(dump: &str) -> String {
+        replace(dump, r#","hold_until_ms":\d+,"hold_ms":\d+"#, |_| String::new())
     }
 
     fn dump(&self) -> String {

@@ -49,6 +49,7 @@ fn script_does_not_skip_its_fenced_step() {
 #[test]
 fn handler_of_the_script_runs_once_a_command_has_started() {
     let sandbox = Sandbox::new();
+    crate::command::schedules::make_overdue(&sandbox, "100y", "demo");
     let script = "\"$LEASEHOLD\" run --schedule 100y --repeat --catch-up demo false > log || echo $? > code";
     let mut screen = Screen::run(&sandbox, "bash", &["-c", script]);
     screen.shows("failed");
