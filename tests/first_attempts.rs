@@ -9,7 +9,7 @@ use leasehold::connecting::MemoryStore;
 use leasehold::locking::LossReason;
 use leasehold::store::{
     Attempt, BreakMode, Claim, Contention, Eviction, Guarantees, HeldBy, LockName, LockStore, Realm, ReleaseOutcome,
-    RenewalBatch, Space, TokenRaiser, async_trait,
+    RenewalBatch, Space, async_trait,
 };
 use leasehold::testing::{Call, Disturbance, TestStore};
 use leasehold::{ErrorKind, Locks, Result, Schedule};
@@ -172,10 +172,6 @@ impl LockStore for SmallestStore {
 
     async fn release(&self, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
         self.0.release(claim, linger).await
-    }
-
-    fn token_raiser(&self) -> Option<&dyn TokenRaiser> {
-        None
     }
 
     async fn inspect(&self, name: &LockName, space: Space) -> Result<Vec<HeldBy>> {

@@ -181,7 +181,11 @@ fn help_is_about_the_command_that_was_named() {
         let help = sandbox.exec(&["help", "jobs", verb]);
         assert!(help.code == Some(0) && help.out.contains(&format!("jobs {verb} NAME")), "{help:?}");
     }
-    assert_message(sandbox.exec(&["help", "jobs", "other"]), 64, "unrecognized subcommand at position 3; see leasehold --help");
+    assert_message(
+        sandbox.exec(&["help", "jobs", "other"]),
+        64,
+        "unrecognized subcommand at position 3; see leasehold --help",
+    );
     let elect = sandbox.exec(&["elect", "--help"]).out;
     for word in ["--on-abandoned", "--once-per", "LEASEHOLD_PERIOD"] {
         assert!(!elect.contains(word), "{word} in {elect}");
