@@ -79,7 +79,8 @@ fn refuse_split_duration(command: &clap::Command, matches: &ArgMatches, own: &[C
         for first in values(matches, option) {
             let spellings = spellings(option);
             for (at, pair) in own.windows(2).enumerate() {
-                let (word, second) = (&pair[0], &pair[1]);
+                let word = &pair[0];
+                let second = &pair[1];
                 let Some(prefix) = word.strip_suffix(first) else { continue };
                 let flag = if prefix.is_empty() && at > 0 { &own[at - 1] } else { prefix.trim_end_matches('=') };
                 let is_split = spellings.iter().any(|spelling| spelling == flag)
