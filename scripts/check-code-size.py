@@ -17,7 +17,7 @@ ROOT = Path(__file__).resolve().parent.parent
 # After a deliberate change, copy the new size from the output.
 MEASURED = {
     "lock-cas": 123,
-    "lock-cli": 66115,
+    "lock-cli": 66288,
     "lock-consul": 2106,
     "lock-core": 6148,
     "lock-etcd": 2763,
@@ -29,7 +29,7 @@ MEASURED = {
     "lock-object-store": 3631,
     "lock-postgres": 2300,
     "lock-redis": 1917,
-    "lock-sql": 52,
+    "lock-sql": 70,
     "lock-sqlite": 940,
     "lock-zk": 2196,
 }

@@ -76,4 +76,4 @@ if [ "${current%.*}" = "${version%.*}" ]; then
   echo "$current breaks the API of $version; restore it, or raise the version's second number" >&2
   exit 1
 fi
-echo "Each break above needs a step in docs/upgrading.md."
+echo "Each break above needs a step in CHANGELOG.md."

@@ -4,17 +4,20 @@
 #
 #   scripts/compare.sh                      all rates; about 30 minutes, or more with a baseline
 #   scripts/compare.sh --idle               the calls of idle processes instead; about 10 minutes
+#   scripts/compare.sh --features           every feature on six stores instead; about 8 minutes, or 12 with a baseline
 #   scripts/compare.sh --minutes 90         allow more than 60; what has not started by the limit is left out
 #   scripts/compare.sh --page               only regenerate the pages from the figures in docs/performance
 #   scripts/compare.sh --store redis,etcd   only these stores
 #   scripts/compare.sh --only serial,fleet  only these workloads, of serial, names, fleet, command, overload, held and crash
+#   scripts/compare.sh --alone              only leasehold and its baseline
 #   scripts/compare.sh --trial              one short turn with little warm-up, to check that everything works
 #
-# The published pages come from whole runs, so the last three write to target/performance instead.
+# The published pages come from whole runs, so the last four write to target/performance instead.
 #
 # `cargo bench -p store-benches --all-features --no-run` prints the path of a benchmark executable.
 #
-#   LEASEHOLD_BENCH_BASELINE  an earlier build's executable, measured as one more client but not shown on the page
+#   LEASEHOLD_BENCH_BASELINE  an earlier build's executable, measured as one more client; ../leasehold is its command.
+#                             Only --features shows it on the pages, and keeps its figures for later runs.
 #   LEASEHOLD_BENCH_PROGRAM   the executable to run; nothing is then installed or built; ../leasehold is its command
 #   LEASEHOLD_BENCH_PEERS     the directory of the built peers, if not target/peers
 #   TMPDIR                    where the servers keep their data, by default /var/tmp; it should be on a disk
@@ -33,9 +36,10 @@ figures=figures.json
 options=()
 for option in "$@"; do
   case $option in
-    -h | --help) sed -n '2,20s/^# \{0,1\}//p' scripts/compare.sh && exit ;;
+    -h | --help) sed -n '2,23s/^# \{0,1\}//p' scripts/compare.sh && exit ;;
     --page) measures=0 && continue ;;
     --idle) figures=idle.json ;;
+    --features) figures=features.json ;;
     --minutes | [0-9]*) ;;
     *) out=target/performance ;;
   esac
@@ -56,7 +60,7 @@ if [ "$measures" = 1 ]; then
     { type -P mvn && type -P javac; } >/dev/null ||
       echo "the JVM peers will be missing; as root, run: apt-get install maven default-jdk-headless"
     [ -n "${LEASEHOLD_BENCH_PEERS:-}" ] || benches/peers/build
-    cargo build --locked --release --package lock-cli --features etcd,postgres,redis,zk
+    cargo build --locked --release --package lock-cli --features etcd,mysql,postgres,redis,zk
     cargo bench --locked --package store-benches --all-features --bench stores --no-run
     benchmark=(cargo bench --quiet --locked --package store-benches --all-features --bench stores --)
   fi

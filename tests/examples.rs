@@ -23,6 +23,7 @@ macro_rules! examples {
 examples! {
     accounts: "../examples/accounts.rs",
     axum_service: "../examples/axum_service/main.rs",
+    billing: "../examples/billing/main.rs",
     compare_stores: "../examples/compare_stores.rs",
     cron: "../examples/cron.rs",
     custom_backend: "../examples/custom_backend.rs",

@@ -22,7 +22,7 @@ pub(crate) fn run(field: &Field) -> Outcome {
 
 fn measure(field: &Field) -> Result<Vec<Turn>, Reason> {
     field.schedule.check_time()?;
-    let program = program()?;
+    let program = command_beside(&field.program_of(LEASEHOLD)?)?;
     // The first run creates what the later ones find.
     run_once(&program, &field.endpoint.url)?;
     let traffic = count(field, &program)?;
@@ -53,21 +53,23 @@ fn count(field: &Field, program: &Path) -> Result<Traffic, Reason> {
     Ok(counts.into_iter().min().unwrap_or_default())
 }
 
-/// The command of the same profile as this program, which is in its `deps` directory.
-fn program() -> Result<PathBuf, Reason> {
-    let own = std::env::current_exe().map_err(|error| error.to_string())?;
-    let program = own.ancestors().nth(2).unwrap_or(&own).join("leasehold");
+/// The command of the same profile as a benchmark executable, which is in its `deps` directory.
+pub(crate) fn command_beside(benchmark: &Path) -> Result<PathBuf, Reason> {
+    let program = benchmark.ancestors().nth(2).unwrap_or(benchmark).join("leasehold");
     if !program.is_file() {
         return Err(format!("{} is missing; run cargo build --release --package lock-cli", program.display()));
     }
     Ok(program)
 }
 
+/// A declared tick would spare ZooKeeper's command a probe that it makes by default.
+pub(crate) fn without_tick(url: &str) -> &str {
+    url.split_once("?tick=").map_or(url, |(default, _)| default)
+}
+
 fn run_once(program: &Path, url: &str) -> Result<(), Reason> {
-    // A declared tick would spare ZooKeeper's command a probe that it makes by default.
-    let url = url.split_once("?tick=").map_or(url, |(default, _)| default);
     let mut command = Command::new(program);
-    command.args(["--store", url, "run", "command", "--", "true"]).stdin(Stdio::null());
+    command.args(["--store", without_tick(url), "run", "command", "--", "true"]).stdin(Stdio::null());
     let output = command.output().map_err(|error| error.to_string())?;
     if !output.status.success() {
         return Err(format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim()));

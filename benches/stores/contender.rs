@@ -7,6 +7,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use lock_testkit::Process;
+use tempfile::TempDir;
 
 /// Time limit for a reply, beyond the time that the command itself takes.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
@@ -16,6 +17,8 @@ pub(crate) struct Contender {
     process: Process,
     answers: mpsc::Receiver<(Instant, String)>,
     errors: File,
+    /// For its temporary files, because a killed worker cannot delete them.
+    _directory: TempDir,
 }
 
 /// A reply: when it arrived, and its numbers.
@@ -32,13 +35,15 @@ impl Contender {
     pub(crate) fn spawn(command: &mut Command) -> Result<Contender, Reason> {
         let errors = tempfile::tempfile().map_err(|error| error.to_string())?;
         let stderr = errors.try_clone().map_err(|error| error.to_string())?;
+        let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
+        command.env("TMPDIR", directory.path());
         let mut process = Process::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(stderr));
         let lines = BufReader::new(process.child().stdout.take().expect("a pipe")).lines();
         let (answer, answers) = mpsc::channel();
         std::thread::spawn(move || {
             lines.map_while(Result::ok).try_for_each(|line| answer.send((Instant::now(), line)))
         });
-        Ok(Contender { process, answers, errors })
+        Ok(Contender { process, answers, errors, _directory: directory })
     }
 
     /// Waits until it is connected, and returns its client's version.

@@ -13,7 +13,7 @@ use crate::options::Options;
 use crate::store::{BASELINE, Client, LEASEHOLD, Program, Store};
 use crate::turns::Schedule;
 
-const ROUND_TRIP: Duration = Duration::from_millis(1);
+pub(crate) const ROUND_TRIP: Duration = Duration::from_millis(1);
 
 pub(crate) struct Field {
     pub(crate) store: &'static Store,
@@ -27,13 +27,21 @@ pub(crate) struct Field {
     pub(crate) endpoint: Endpoint,
     /// The delay that the proxy was measured to add.
     pub(crate) round_trip: Option<Duration>,
+    proxy: Option<DelayProxy>,
     pub(crate) cpu: ServerCpu,
     pub(crate) deployment: Deployment,
 }
 
 impl Field {
     pub(crate) fn new(store: &'static Store, options: &Options, schedule: Schedule) -> Field {
-        let clients = store.clients.iter().copied().filter(|client| options.peers || client.program == Program::This);
+        let takes_part = |client: &Client| {
+            if options.is_alone {
+                client.name == LEASEHOLD.name
+            } else {
+                options.peers || client.program == Program::This
+            }
+        };
+        let clients = store.clients.iter().copied().filter(takes_part);
         let deployment = (store.start)();
         Field {
             store,
@@ -44,20 +52,45 @@ impl Field {
             baseline: options.baseline.clone(),
             endpoint: deployment.endpoint.clone(),
             round_trip: None,
+            proxy: None,
             cpu: ServerCpu::of_children(),
             deployment,
         }
     }
 
-    /// Puts the delay proxy in front of the server.
-    pub(crate) fn delay(&mut self) -> std::io::Result<()> {
+    /// Puts a delay proxy in front of the server, for the workers that start from now on.
+    pub(crate) fn delay(&mut self, round_trip: Duration) -> std::io::Result<()> {
         let Some(port) = self.deployment.port else { return Ok(()) };
-        let proxy = DelayProxy::start(port, ROUND_TRIP)?;
+        let proxy = DelayProxy::start(port, round_trip)?;
+        self.endpoint = self.deployment.endpoint.clone();
         for text in [&mut self.endpoint.url, &mut self.endpoint.address] {
             *text = text.replace(&format!(":{port}"), &format!(":{}", proxy.port));
         }
         self.round_trip = Some(proxy.measured);
+        self.proxy = Some(proxy);
         Ok(())
+    }
+
+    /// Runs a step that is not measured.
+    pub(crate) fn without_delay<T>(&self, step: impl FnOnce() -> T) -> T {
+        match &self.proxy {
+            Some(proxy) => proxy.without_delay(step),
+            None => step(),
+        }
+    }
+
+    /// The round trips in sequence so far, if there is a proxy.
+    pub(crate) fn round_trips(&self) -> Option<u64> {
+        self.proxy.as_ref().map(DelayProxy::round_trips)
+    }
+
+    /// The executable that has the client's worker.
+    pub(crate) fn program_of(&self, client: Client) -> Result<PathBuf, Reason> {
+        Ok(match client.program {
+            Program::This => std::env::current_exe().map_err(|error| error.to_string())?,
+            Program::Baseline => self.baseline.clone().ok_or("no baseline is given")?,
+            Program::Peer | Program::Jvm => Path::new(env!("CARGO_MANIFEST_DIR")).join("peers/start"),
+        })
     }
 
     /// The TTL of cycles and fleets. A trial must also work on a busy machine.
@@ -73,11 +106,7 @@ impl Field {
         endpoint: &Endpoint,
         ttl: Duration,
     ) -> Result<Vec<Contender>, Reason> {
-        let mut command = Command::new(match client.program {
-            Program::This => std::env::current_exe().map_err(|error| error.to_string())?,
-            Program::Baseline => self.baseline.clone().ok_or("no baseline is given")?,
-            Program::Peer | Program::Jvm => Path::new(env!("CARGO_MANIFEST_DIR")).join("peers/start"),
-        });
+        let mut command = Command::new(self.program_of(client)?);
         match client.program {
             Program::Peer | Program::Jvm => command.args([client.name, &endpoint.address]),
             Program::This if client.name != LEASEHOLD.name => command.args(["worker", client.name, &endpoint.address]),

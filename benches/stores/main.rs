@@ -15,6 +15,7 @@ mod crash;
 mod cycle;
 mod delay;
 mod deployment;
+mod features;
 mod field;
 mod fleet;
 mod held;
@@ -32,8 +33,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::sync::{Barrier, Mutex, PoisonError};
 
-use self::field::Field;
-use self::options::Options;
+use self::field::{Field, ROUND_TRIP};
+use self::options::{Options, Subject};
 use self::results::Results;
 use self::store::{Part, Store};
 use self::turns::Schedule;
@@ -59,7 +60,10 @@ fn main() -> ExitCode {
 fn measure(options: &Options) -> Result<()> {
     let schedule = Schedule::start(options.is_trial, options.time_limit);
     let mut results = Results::new(options.data.clone(), schedule);
-    if options.is_idle {
+    if options.subject == Subject::Features {
+        return measure_features(options, schedule, results);
+    }
+    if options.subject == Subject::IdleCosts {
         measure_idle_costs(options, &mut results)?;
         return Ok(results.finish()?);
     }
@@ -89,7 +93,7 @@ fn measure_store(store: &'static Store, options: &Options, schedule: Schedule, r
     schedule.check_time()?;
     let mut speeds = vec![host::read_speed()];
     let mut field = Field::new(store, options, schedule);
-    field.delay()?;
+    field.delay(ROUND_TRIP)?;
     for &part in parts {
         if let Err(reason) = isolated(|| measure_part(&mut field, part, results)) {
             results.add_failure(store, Some(part), &reason)?;
@@ -111,6 +115,24 @@ fn measure_part(field: &mut Field, part: Part, results: &mut Results) -> Result<
         Part::Crash => unreachable!("takeovers are measured last"),
     };
     Ok(report(field, None, outcomes)?)
+}
+
+fn measure_features(options: &Options, schedule: Schedule, own: Results) -> Result<()> {
+    let baseline = options.baseline.as_ref().map(|_| own.for_baseline());
+    let mut files = features::Files { own, baseline };
+    for &store in &options.stores {
+        let measured = isolated(|| {
+            schedule.check_time()?;
+            features::run(&mut Field::new(store, options, schedule), &mut files)
+        });
+        if let Err(reason) = measured {
+            files.own.add_failure(store, None, &reason)?;
+        }
+    }
+    if let Some(baseline) = files.baseline {
+        baseline.finish()?;
+    }
+    Ok(files.own.finish()?)
 }
 
 /// Idle processes use little CPU, so several stores are measured at once.

@@ -3,17 +3,28 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::idle;
 use crate::store::{Part, STORES, Store};
+use crate::{features, idle};
 
 const BASELINE: &str = "LEASEHOLD_BENCH_BASELINE";
-const USAGE: &str = "give --store STORE,..., --only PART,..., --idle, --peers, --trial, --minutes LIMIT or --data FILE";
+const USAGE: &str = "give --store STORE,..., --only PART,..., --idle, --features, --peers, --alone, --trial, \
+    --minutes LIMIT or --data FILE";
+
+/// What a run measures.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Subject {
+    /// The plain lock, in the chosen parts.
+    Rates,
+    IdleCosts,
+    Features,
+}
 
 pub(crate) struct Options {
     pub(crate) stores: Vec<&'static Store>,
     pub(crate) parts: Vec<Part>,
-    /// Whether to measure the idle costs instead of the `parts`.
-    pub(crate) is_idle: bool,
+    pub(crate) subject: Subject,
+    /// Whether to leave out every client but leasehold and its baseline.
+    pub(crate) is_alone: bool,
     /// Whether to measure the peers that `benches/peers/build` has built.
     pub(crate) peers: bool,
     /// One turn with little warm-up, to show that everything works.
@@ -30,13 +41,19 @@ impl Options {
     pub(crate) fn parse(arguments: &[String]) -> Result<Options, String> {
         let (mut stores, mut parts, mut data) = (Vec::new(), Vec::new(), None);
         let (mut peers, mut is_trial, mut time_limit) = (false, false, Duration::from_secs(60 * 60));
-        let mut is_idle = false;
+        let mut subject = Subject::Rates;
+        let mut is_alone = false;
         let mut arguments = arguments.iter();
         while let Some(argument) = arguments.next() {
             let mut value = || arguments.next().ok_or_else(|| format!("{argument} needs a value"));
             match &**argument {
                 "--bench" => {}
-                "--idle" => is_idle = true,
+                "--idle" | "--features" if subject != Subject::Rates => {
+                    return Err("--idle and --features are separate runs; give only one".to_owned());
+                }
+                "--idle" => subject = Subject::IdleCosts,
+                "--features" => subject = Subject::Features,
+                "--alone" => is_alone = true,
                 "--peers" => peers = true,
                 "--trial" => is_trial = true,
                 "--minutes" => time_limit = minutes(value()?)?,
@@ -53,10 +70,14 @@ impl Options {
                 "{BASELINE} is {path:?}, which is not a file; give the absolute path of an executable"
             ));
         }
-        let known_stores = if is_idle { idle::STORES } else { STORES };
+        let known_stores = match subject {
+            Subject::Rates => STORES.iter().collect(),
+            Subject::IdleCosts => idle::STORES.iter().collect(),
+            Subject::Features => STORES.iter().filter(|store| features::STORES.contains(&store.name)).collect(),
+        };
         let stores = chosen(known_stores, &stores, |store| store.name)?;
-        let parts = chosen(Part::ALL, &parts, |part| part.name())?.into_iter().copied().collect();
-        Ok(Options { stores, parts, is_idle, peers, is_trial, time_limit, data, baseline })
+        let parts = chosen(Part::ALL.to_vec(), &parts, |part| part.name())?;
+        Ok(Options { stores, parts, subject, is_alone, peers, is_trial, time_limit, data, baseline })
     }
 }
 
@@ -66,10 +87,10 @@ fn minutes(text: &str) -> Result<Duration, String> {
 }
 
 /// The items with these names, or all if there are no names.
-fn chosen<T>(all: &'static [T], names: &[&str], name: impl Fn(&T) -> &str) -> Result<Vec<&'static T>, String> {
+fn chosen<T>(all: Vec<T>, names: &[&str], name: impl Fn(&T) -> &str) -> Result<Vec<T>, String> {
     let known = || all.iter().map(&name).collect::<Vec<_>>().join(", ");
     match names.iter().find(|wanted| all.iter().all(|one| name(one) != **wanted)) {
         Some(unknown) => Err(format!("unknown name \"{unknown}\"; choose from {}", known())),
-        None => Ok(all.iter().filter(|one| names.is_empty() || names.contains(&name(one))).collect()),
+        None => Ok(all.into_iter().filter(|one| names.is_empty() || names.contains(&name(one))).collect()),
     }
 }

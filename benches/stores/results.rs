@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::field::Field;
 use crate::idle::IdleCosts;
-use crate::store::{LEASEHOLD, Part, Store};
+use crate::store::{Client, LEASEHOLD, Part, Store};
 use crate::turns::{Outcome, Schedule, Turn};
 
 /// The figures of one run. The file is rewritten after every workload, so an interruption loses little.
@@ -37,6 +37,18 @@ impl Results {
         Results { file, schedule, run, rows: Vec::new() }
     }
 
+    /// Empty results for the same run, in a file whose name ends with `-baseline.json`.
+    pub(crate) fn for_baseline(&self) -> Results {
+        let beside = |file: &PathBuf| {
+            let stem = file.file_stem().unwrap_or_default().to_string_lossy();
+            file.with_file_name(format!("{stem}-baseline.json"))
+        };
+        let mut run = self.run.clone();
+        // The commit that is checked out is not the baseline's.
+        run["commit"] = Value::Null;
+        Results { file: self.file.as_ref().map(beside), schedule: self.schedule, run, rows: Vec::new() }
+    }
+
     pub(crate) fn add(
         &mut self,
         field: &Field,
@@ -44,54 +56,63 @@ impl Results {
         processes: Option<usize>,
         outcomes: Vec<Outcome>,
     ) -> io::Result<()> {
-        let round_trip_ms = field.round_trip.map(|delay| rounded(delay.as_secs_f64() * 1e3));
         println!(
             "[{:4} s] {} {}{}{}",
             self.schedule.started.elapsed().as_secs(),
             field.store.name,
             part.name(),
             processes.map(|count| format!(", {count} processes")).unwrap_or_default(),
-            round_trip_ms.map(|delay| format!(", {delay} ms round trip")).unwrap_or_default(),
+            round_trip_ms(field).map(|delay| format!(", {delay} ms round trip")).unwrap_or_default(),
         );
         let ours = outcomes
             .iter()
             .find(|(client, _)| client.name == LEASEHOLD.name)
             .and_then(|(_, turns)| turns.as_ref().ok());
         for (client, turns) in &outcomes {
-            let mut row = json!({
-                "store": field.store.name,
-                "store_title": field.store.title,
-                "part": part.name(),
-                "client": client.name,
-                "client_title": client.title,
-                "version": field.versions.get(client.name),
-                "server": field.deployment.version,
-                "round_trip_ms": round_trip_ms,
-            });
+            let mut row = new_row(field, part.name(), *client);
             if processes.is_some() {
                 row["processes"] = json!(processes);
                 row["counter"] = json!(field.deployment.counter.as_ref().map(|counter| counter.source));
             }
-            match turns {
-                Ok(turns) => {
-                    let mut turns = turns.clone();
-                    for (turn, ours) in turns.iter_mut().zip(ours.into_iter().flatten()) {
-                        if client.name != LEASEHOLD.name {
-                            turn.insert("speedup", ours["rate"] / turn["rate"]);
-                        }
-                    }
-                    turns.iter_mut().flat_map(Turn::values_mut).for_each(|figure| *figure = rounded(*figure));
-                    println!("    {}: {}", client.name, medians(&turns));
-                    row["turns"] = json!(turns);
-                }
-                Err(reason) => {
-                    println!("    {}: NOT MEASURED: {reason}", client.name);
-                    row["error"] = json!(reason);
+            let mut turns = turns.clone();
+            for (turn, ours) in turns.iter_mut().flatten().zip(ours.into_iter().flatten()) {
+                if client.name != LEASEHOLD.name {
+                    turn.insert("speedup", ours["rate"] / turn["rate"]);
                 }
             }
-            self.rows.push(row);
+            self.push(row, (*client, turns));
         }
         self.save()
+    }
+
+    /// Records a workload of `--features`, which the fields of `labels` identify.
+    pub(crate) fn add_feature(&mut self, field: &Field, labels: Value, outcome: Outcome) -> io::Result<()> {
+        let mut row = new_row(field, "features", outcome.0);
+        print!("[{:4} s] {}", self.schedule.started.elapsed().as_secs(), field.store.name);
+        for (name, value) in labels.as_object().into_iter().flatten() {
+            print!(" {value}");
+            row[name] = value.clone();
+        }
+        self.push(row, outcome);
+        self.save()
+    }
+
+    /// Prints the outcome, and adds it to the figures in `row`.
+    fn push(&mut self, mut row: Value, (client, turns): Outcome) {
+        match turns {
+            Ok(mut turns) => {
+                for figure in turns.iter_mut().flat_map(Turn::values_mut) {
+                    *figure = rounded(*figure);
+                }
+                println!("    {}: {}", client.name, medians(&turns));
+                row["turns"] = json!(turns);
+            }
+            Err(reason) => {
+                println!("    {}: NOT MEASURED: {reason}", client.name);
+                row["error"] = json!(reason);
+            }
+        }
+        self.rows.push(row);
     }
 
     /// Records the host's speed before a store's first workload, and after each.
@@ -138,6 +159,23 @@ impl Results {
         let rows: Vec<_> = self.rows.iter().map(Value::to_string).collect();
         std::fs::write(file, format!("{{\"run\":{},\"rows\":[\n{}\n]}}\n", self.run, rows.join(",\n")))
     }
+}
+
+fn new_row(field: &Field, part: &str, client: Client) -> Value {
+    json!({
+        "store": field.store.name,
+        "store_title": field.store.title,
+        "part": part,
+        "client": client.name,
+        "client_title": client.title,
+        "version": field.versions.get(client.name),
+        "server": field.deployment.version,
+        "round_trip_ms": round_trip_ms(field),
+    })
+}
+
+fn round_trip_ms(field: &Field) -> Option<f64> {
+    field.round_trip.map(|delay| rounded(delay.as_secs_f64() * 1e3))
 }
 
 /// The commit that is checked out.

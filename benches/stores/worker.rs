@@ -25,12 +25,21 @@ pub(crate) trait Lock: Send + Sync + 'static {
 
 /// Runs commands until the input ends. `lock` creates the lock with a given name.
 pub(crate) async fn serve<L: Lock>(version: &str, lock: impl Fn(String) -> L) -> Result<()> {
+    serve_with(version, lock, async |words| Err(format!("unknown command {:?}", words.join(" ")).into())).await
+}
+
+/// Like [`serve`], for a client with further commands, which `obey` answers.
+pub(crate) async fn serve_with<L: Lock>(
+    version: &str,
+    lock: impl Fn(String) -> L,
+    mut obey: impl AsyncFnMut(&[&str]) -> Result<String>,
+) -> Result<()> {
     println!("ready {version}");
     let mut held = Vec::new();
-    let seconds = |text: &str| Result::Ok(Duration::try_from_secs_f64(text.parse()?)?);
     for line in std::io::stdin().lines() {
         let line = line?;
-        let answer = match *line.split(' ').collect::<Vec<_>>() {
+        let words: Vec<_> = line.split(' ').collect();
+        let answer = match *words {
             ["cycle", tasks, names, duration, prefix] => {
                 let names: usize = names.parse()?;
                 let locks = (0..tasks.parse()?).map(|task| lock(format!("{prefix}-{}", task % names)));
@@ -48,11 +57,16 @@ pub(crate) async fn serve<L: Lock>(version: &str, lock: impl Fn(String) -> L) ->
                 hold(locks, &mut held).await
             }
             ["release"] => Ok(release(std::mem::take(&mut held)).await),
-            _ => Err(format!("unknown command {line:?}").into()),
+            _ => obey(&words).await,
         };
         println!("{}", answer.unwrap_or_else(|error| format!("failed {}", error.to_string().replace('\n', " "))));
     }
     Ok(())
+}
+
+/// Parses a field of a command.
+pub(crate) fn seconds(text: &str) -> Result<Duration> {
+    Ok(Duration::try_from_secs_f64(text.parse()?)?)
 }
 
 /// Acquires and releases repeatedly for `duration`, with one task per lock.

@@ -8,6 +8,8 @@ use lock_core::{Finding, Holder, Result, StoreHints, async_trait};
 
 /// The most tokens that one write issues. See [`Stamp::token_floor`].
 pub const MAX_TOKENS_PER_WRITE: u64 = 256;
+/// The size that a [`Backend::pruning_page`] should not exceed.
+pub const PRUNING_PAGE_RECORDS: usize = 100;
 
 /// Versioned text records with conditional writes.
 ///
@@ -85,6 +87,19 @@ pub trait Backend: Debug + Send + Sync + 'static {
         }
     }
 
+    /// Like [`list_page`](Backend::list_page), which is the default, but for
+    /// [automatic pruning](crate::CasConfig::prune_after). A page should have at most [`PRUNING_PAGE_RECORDS`], and take
+    /// one or two round trips however many records exist. It may leave out those written within the last `idle`.
+    ///
+    /// The cursor is stored, so it may come from another process, days later.
+    ///
+    /// # Errors
+    ///
+    /// Any failure. Use [`Protocol`](lock_core::ErrorKind::Protocol) for an unusable cursor, which restarts the listing.
+    async fn pruning_page(&self, cursor: Option<String>, _idle: Duration) -> Result<Page<Self::Version>> {
+        self.list_page(cursor).await
+    }
+
     /// Deletes the record if it still has this version, and returns true if it did. Implement this only if the check
     /// is atomic and [`Stamp::token_floor`] keeps tokens rising. The default deletes nothing.
     ///
@@ -138,7 +153,7 @@ pub struct Read<V> {
 /// The keys of a listing, each with its record if the listing includes the bodies.
 pub(crate) type ListedRecords<V> = BTreeMap<String, Option<Read<V>>>;
 
-/// The result of [`Backend::list_page`].
+/// The result of [`Backend::list_page`] or [`Backend::pruning_page`].
 #[derive(Debug)]
 pub struct Page<V> {
     /// The keys, each with its record if the listing includes the bodies. It may be empty although more pages follow, and

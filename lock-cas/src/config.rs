@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_core::{Fact, Faults, PollInterval};
+use lock_core::{Error, Fact, Faults, PollInterval, Result, StoreUrl};
 
 /// The properties of a [`Backend`](crate::Backend), and the store's timeouts.
 #[derive(Clone, Debug)]
@@ -28,9 +28,18 @@ pub struct CasConfig {
     pub clock_resolution: Duration,
     /// How far the clocks of the server's front ends may differ. The default is 1 s.
     pub clock_skew: Duration,
+    /// New names delete the records of names that have been unused for this long, in the background. That needs
+    /// [`Backend::delete`](crate::Backend::delete). The default is zero, which turns it off.
+    pub prune_after: Duration,
+    /// How many names are pruned at once in the background, with up to two calls each. Lower it if locks would wait
+    /// for a connection behind those calls. The default is 16.
+    pub pruning_concurrency: usize,
 }
 
 impl CasConfig {
+    /// The usual [`prune_after`](CasConfig::prune_after) of a backend that can delete: seven days.
+    pub const DEFAULT_PRUNE_AFTER: Duration = Duration::from_secs(7 * 24 * 3600);
+
     /// Creates the default configuration for this kind of server.
     pub fn new(kind: &'static str) -> CasConfig {
         CasConfig {
@@ -42,7 +51,33 @@ impl CasConfig {
             response_timeout: Duration::from_secs(5),
             clock_resolution: Duration::from_secs(1),
             clock_skew: Duration::from_secs(1),
+            prune_after: Duration::ZERO,
+            pruning_concurrency: 16,
         }
+    }
+
+    /// Returns the URL's parameter `prune_after`, or [`DEFAULT_PRUNE_AFTER`](CasConfig::DEFAULT_PRUNE_AFTER).
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) if it is not a duration, or is too short.
+    pub fn prune_after_of(url: &StoreUrl) -> Result<Duration> {
+        let prune_after = url.duration("prune_after")?.unwrap_or(CasConfig::DEFAULT_PRUNE_AFTER);
+        CasConfig::check_prune_after(prune_after)?;
+        Ok(prune_after)
+    }
+
+    /// Checks a value for [`prune_after`](CasConfig::prune_after).
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) if it is between zero and one second.
+    pub fn check_prune_after(prune_after: Duration) -> Result<()> {
+        if prune_after.is_zero() || prune_after >= Duration::from_secs(1) {
+            return Ok(());
+        }
+        let text = format!("prune_after={prune_after:?} is too short; use 1s or more, or 0s to disable pruning");
+        Err(Error::invalid_config(text))
     }
 
     pub(crate) fn survived_faults(&self) -> Faults {

@@ -14,6 +14,7 @@ use lock_core::{
 use tokio::sync::OnceCell;
 
 use crate::admin::conditional_writes::ConditionalWrites;
+use crate::admin::pruner::Pruner;
 use crate::admin::{break_lock, diagnose, guarantees, inspect, list, new_realm, prune};
 use crate::backend::Backend;
 use crate::client::{Client, Policy};
@@ -27,6 +28,7 @@ use crate::protocol::{acquire, convert, publish, realm, release, renew, runs, wa
 /// [`Backend::diagnose`].
 pub struct CasStore<B: Backend> {
     records: Arc<Records<B>>,
+    pruner: Arc<Pruner<B>>,
     /// The guarantees if conditional writes work.
     guarantees: Guarantees,
     conditional_writes: ConditionalWrites,
@@ -91,9 +93,11 @@ impl<B: Backend> CasStore<B> {
     }
 
     fn new(records: Records<B>, has_clock: bool, conditional_writes: Option<Fact>) -> CasStore<B> {
+        let records = Arc::new(records);
         CasStore {
             guarantees: guarantees::guarantees(&records.config, has_clock),
-            records: Arc::new(records),
+            pruner: Arc::new(Pruner::new(records.clone())),
+            records,
             prepared: AssertUnwindSafe(OnceCell::new_with(conditional_writes.is_some().then_some(()))),
             conditional_writes: ConditionalWrites::new(conditional_writes),
         }
@@ -129,6 +133,13 @@ impl<B: Backend> CasStore<B> {
     pub async fn prune(&self, idle: Duration) -> Result<u64> {
         prune::prune(&self.records, idle).await
     }
+
+    /// Returns the time to pass to [`prune`](CasStore::prune) if the user gives none: [`CasConfig::prune_after`], or
+    /// [`CasConfig::DEFAULT_PRUNE_AFTER`] if that is zero.
+    pub fn default_idle(&self) -> Duration {
+        let prune_after = self.records.config.prune_after;
+        if prune_after.is_zero() { CasConfig::DEFAULT_PRUNE_AFTER } else { prune_after }
+    }
 }
 
 #[async_trait]
@@ -153,7 +164,8 @@ impl<B: Backend> LockStore for CasStore<B> {
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
         self.prepared.get_or_try_init(|| self.prepare()).await?;
-        acquire::request(&self.records, claim).await
+        let pruner = self.pruner.clone();
+        acquire::request(&self.records, claim, move |name| pruner.note_new_name(name)).await
     }
 
     async fn wait(&self, claim: &Claim, _held: &Contention) -> Result<()> {
@@ -214,6 +226,11 @@ impl<B: Backend> LockStore for CasStore<B> {
         let may_create = self.prepared.initialized();
         let fact = guarantees::probe_in_diagnosis(&records.client, &records.config, may_create).await?;
         diagnose::diagnose(records, &self.conditional_writes.note(fact)).await
+    }
+
+    async fn close(&self) {
+        // A short command would otherwise exit before the deletions that its name has triggered.
+        self.pruner.finish().await;
     }
 }
 

@@ -3,11 +3,14 @@
 use std::io;
 use std::os::fd::AsFd;
 
+use comfy_table::{ColumnConstraint, ContentArrangement, Table, Width, presets};
+use textwrap::{Options, WordSplitter};
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
-const GAP: &str = "  ";
+/// The spaces between two columns.
+const GAP: u16 = 2;
 /// A column is not narrowed below this width.
-const MIN_WIDTH: usize = 8;
+const MIN_WIDTH: u16 = 8;
 
 /// The width of a terminal, or `None` for a pipe or file.
 pub(crate) fn columns(out: impl AsFd) -> Option<usize> {
@@ -22,62 +25,31 @@ pub(crate) fn available() -> usize {
 
 /// The width of the table if no cell is wrapped.
 pub(crate) fn table_width(rows: &[Vec<String>]) -> usize {
-    total(&natural_widths(rows))
-}
-
-fn natural_widths(rows: &[Vec<String>]) -> Vec<usize> {
-    let width = |column: usize| rows.iter().map(|row| row[column].width()).max().unwrap_or_default();
-    (0..rows.first().map_or(0, Vec::len)).map(width).collect()
-}
-
-fn total(widths: &[usize]) -> usize {
-    widths.iter().sum::<usize>() + GAP.len() * widths.len().saturating_sub(1)
+    table(rows, usize::MAX).lines().map(|line| line.width()).max().unwrap_or_default()
 }
 
 /// Aligns the rows in columns. If they are wider than `available`, the widest columns are wrapped.
 pub(crate) fn table(rows: &[Vec<String>], available: usize) -> String {
-    let mut widths = natural_widths(rows);
-    while total(&widths) > available
-        && let Some(widest) = widths.iter_mut().max().filter(|width| **width > MIN_WIDTH)
-    {
-        *widest -= 1;
+    let mut table = Table::new();
+    table.load_style(presets::NOTHING).add_rows(rows);
+    if let Ok(available) = u16::try_from(available) {
+        table.set_content_arrangement(ContentArrangement::Dynamic).set_width(available);
     }
-    let mut lines = Vec::new();
-    for row in rows {
-        let cells: Vec<_> = row.iter().zip(&widths).map(|(cell, width)| wrap(cell, *width)).collect();
-        for at in 0..cells.iter().map(Vec::len).max().unwrap_or_default() {
-            let padded = cells.iter().zip(&widths).map(|(cell, width)| {
-                let text = cell.get(at).copied().unwrap_or_default();
-                text.to_owned() + &" ".repeat(width.saturating_sub(text.width()))
-            });
-            lines.push(padded.collect::<Vec<_>>().join(GAP).trim_end().to_owned());
-        }
+    let widths = table.column_max_content_widths();
+    for (column, &width) in table.column_iter_mut().zip(&widths) {
+        let gap = if column.index + 1 < widths.len() { GAP } else { 0 };
+        column.set_padding((0, gap));
+        column.set_constraint(ColumnConstraint::LowerBoundary(Width::Fixed(width.min(MIN_WIDTH) + gap)));
     }
-    lines.join("\n")
+    table.trim_fmt()
 }
 
 /// Wraps text that starts in column `indent`, and indents its further lines to match.
 pub(crate) fn paragraph(text: &str, indent: usize, available: usize) -> String {
-    wrap(text, available.saturating_sub(indent).max(MIN_WIDTH)).join(&format!("\n{:indent$}", ""))
-}
-
-/// Breaks lines at spaces, and within a word only if it is wider than a line.
-fn wrap(mut text: &str, width: usize) -> Vec<&str> {
-    if text.width() <= width {
-        return vec![text];
-    }
-    let mut lines = Vec::new();
-    while !text.is_empty() {
-        let fitting = truncate(text, width);
-        let is_whole = fitting.len() == text.len() || text[fitting.len()..].starts_with(' ');
-        let line = match fitting.rsplit_once(' ') {
-            Some((whole_words, _)) if !is_whole => whole_words,
-            _ => fitting,
-        };
-        lines.push(line);
-        text = text[line.len()..].trim_start_matches(' ');
-    }
-    lines
+    let width = available.saturating_sub(indent).max(MIN_WIDTH.into());
+    // An option or a name that was broken at a hyphen could not be copied.
+    let options = Options::new(width).word_splitter(WordSplitter::NoHyphenation);
+    textwrap::wrap(text, options).join(&format!("\n{:indent$}", ""))
 }
 
 /// The longest start of `text` that fits in `width` columns.
@@ -106,8 +78,24 @@ mod tests {
 
     #[test]
     fn the_widest_column_is_wrapped_between_words() {
-        assert_eq!(table(&rows(&[["one two three", "x"], ["a", "y"]]), 12), "one two    x\nthree\na          y");
+        assert_eq!(table(&rows(&[["one two three", "x"], ["a", "y"]]), 12), "one two   x\nthree\na         y");
         assert_eq!(paragraph("abcdefghijk l", 2, 10), "abcdefgh\n  ijk l");
+    }
+
+    #[test]
+    fn words_that_fit_stay_whole() {
+        assert_eq!(paragraph("add --lock-delay", 0, 12), "add\n--lock-delay");
+        let long = "word ".repeat(1000) + "end";
+        assert_eq!(paragraph(&long, 2, usize::MAX), long);
+        assert_eq!(table(&rows(&[[&long, "x"]]), usize::MAX), format!("{long}  x"));
+    }
+
+    #[test]
+    fn table_that_just_fits_is_not_wrapped() {
+        let rows = rows(&[["one two three four five six", "x"], ["a", "seven eight"]]);
+        assert_eq!(table_width(&rows), 40);
+        assert_eq!(table(&rows, 40), table(&rows, usize::MAX));
+        assert_eq!(table(&rows, 39).lines().count(), 3);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use lock_core::{
 
 use crate::admin::guarantees::Facts;
 use crate::admin::inspect::FenceCondition;
-use crate::admin::{break_lock, diagnose, init, inspect, list, waiters};
+use crate::admin::{break_lock, diagnose, init, inspect, list, prune, waiters};
 use crate::config::ConsulConfig;
 use crate::protocol::editor::Editors;
 use crate::protocol::{Context, acquire, publish, release, renew, runs, wait};
@@ -70,7 +70,7 @@ impl ConsulStore {
     }
 
     pub(crate) async fn prune(&self) -> Result<u64> {
-        waiters::prune(&self.cx).await
+        prune::prune(&self.cx).await
     }
 }
 

@@ -264,3 +264,28 @@ async fn blocking_fenced_write_that_waits_for_its_callers_lock_warns() {
     let log = lock_core::Fence::in_memory().write_blocking(guard.name(), guard.token(), write).await.unwrap();
     assert_eq!(log.matches("another task cannot re-enter").count(), 1, "{log}");
 }
+
+#[test]
+fn waiters_are_not_logged_as_lost_holders() {
+    let log = logged(Level::DEBUG, async {
+        let store = MemoryStore::with_sessions(lock_core::Clock::system());
+        let locks = Locks::new(store.clone());
+        let guard = locks.lock("account").acquire().await.unwrap();
+        for _ in 0..3 {
+            tokio::spawn(locks.lock("account").acquire());
+        }
+        tokio::time::sleep(SECOND).await;
+        store.end_sessions();
+        guard.lost().await;
+    });
+    assert_eq!(log.matches("lost name=account").count(), 1, "{log}");
+}
+
+#[test]
+fn repeating_leader_logs_the_error_of_its_work() {
+    let log = logged(Level::WARN, async {
+        let leader = Locks::new(MemoryStore::new()).election("outbox").repeat("me", async |_| Err("no database"));
+        tokio::time::timeout(SECOND / 2, leader).await.unwrap_err();
+    });
+    assert!(log.contains("the leader's work failed name=outbox error=no database"), "{log}");
+}

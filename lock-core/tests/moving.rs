@@ -450,6 +450,7 @@ async fn mistakes_in_nested_stores_are_explained_without_secrets() {
         (r#"members = "redis://:S3cret@a""#, "must be a list"),
         (r#"members = ["memory:a", "memory:b"]"#, "at least 3"),
         (r#"members = ["memory:a", "memory:b", "memroy://:S3cret@c"]"#, "did you mean memory"),
+        (r#"members = ["memory:a", { url-env = "LEASEHOLD_UNSET" }, "memory:c"]"#, "member 2: "),
         ("url = \"redis://:S3cret@a\"\nmembers = [\"memory:\"]", "both `members` and"),
         ("url = \"memory:\"\nmove-from = { url = \"redis://:S3cret@a\", ttl = \"1s\" }", "`ttl` belongs"),
         ("url = \"memory:\"\nmove-from = \"redis://:S3cret@a\"", "unknown store redis"),
@@ -509,4 +510,26 @@ async fn read_only_pass_advises_waiting_only_for_what_cannot_be_copied() {
     assert_eq!(remedies, ["a move that is not read-only copies it", "wait for it to end"]);
     let report = both.carry_over(CarryOver::new()).await.unwrap();
     assert_eq!((report.copied, report.pending.len()), (1, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn free_locks_do_not_wait_for_the_renewal_of_a_session() {
+    for is_old in [true, false] {
+        let slow = Faulty::new(Arc::new(MemoryStore::with_sessions(Clock::system())));
+        slow.always(Call::Renew, Disturbance::Delay(Duration::from_secs(2)));
+        let plain = Arc::new(MemoryStore::new());
+        let locks = if is_old { moving_locks(slow.clone(), plain) } else { moving_locks(plain, slow.clone()) }.build();
+        let started = tokio::time::Instant::now();
+        for number in 0..600 {
+            let asked = tokio::time::Instant::now();
+            locks.lock(number.to_string()).run(async |_| ()).await.unwrap();
+            assert_eq!(asked.elapsed(), Duration::ZERO, "lock {number}");
+            sleep(Duration::from_millis(100)).await;
+        }
+        // A request to the new store can also begin a renewal of the old lease, which it drops.
+        if !is_old {
+            let due = started.elapsed().div_duration_f64(TTL / 3) as usize;
+            assert!((1..=due).contains(&slow.calls(Call::Renew)), "{} renewals", slow.calls(Call::Renew));
+        }
+    }
 }

@@ -80,12 +80,9 @@ enum ServerError {
     Denied,
 }
 
-/// Part of etcd's error for a login to a cluster without authentication.
-const LOGIN_DISABLED: &str = "authentication is not enabled";
-
 /// etcd's errors, identified by a substring. The gRPC code is not enough: it is "unknown" for many errors, and a proxy
 /// discards it for the others.
-const SERVER_ERRORS: [(&str, ServerError); 28] = [
+const SERVER_ERRORS: [(&str, ServerError); 27] = [
     ("requested lease not found", ServerError::LeaseNotFound),
     // A JWT contains the revision of the auth store, so any change to users or roles invalidates it.
     ("revision of auth store is old", ServerError::LoginExpired),
@@ -116,7 +113,6 @@ const SERVER_ERRORS: [(&str, ServerError); 28] = [
     ("no native certs found", ServerError::NoSystemCas),
     ("permission denied", ServerError::Denied),
     ("authentication failed", ServerError::Denied),
-    (LOGIN_DISABLED, ServerError::Denied),
     ("user name", ServerError::Denied),
     ("password", ServerError::Denied),
 ];
@@ -260,8 +256,6 @@ impl Status {
     fn cause(&self) -> Option<Cause> {
         if self.text.contains("user name is empty") {
             Some(Cause::LoginRequired)
-        } else if self.text.contains(LOGIN_DISABLED) {
-            Some(Cause::LoginDisabled)
         } else if self.is_unknown() {
             Some(Cause::UnknownAnswer)
         } else {
@@ -279,12 +273,16 @@ impl Status {
                 "; etcd requires a login, use etcds://USER:PASSWORD@HOST"
             }
             Some(Cause::LoginRequired) => "; etcd requires a login, use etcd://USER:PASSWORD@HOST",
-            Some(Cause::LoginDisabled) => "; remove the login from the URL",
             _ if self.text.contains("etcdserver: permission denied") => "; the user needs readwrite on the prefix",
             _ if self.code == UNIMPLEMENTED => "; the server or a proxy rejected a call that leasehold needs",
             _ => "",
         }
     }
+}
+
+/// True for etcd's reply to a login while its authentication is off.
+pub(crate) fn is_authentication_off(failure: &etcd_client::Error) -> bool {
+    matches!(failure, etcd_client::Error::GRpcStatus(status) if status.message().contains("authentication is not enabled"))
 }
 
 /// The failure for a call that got no reply within `limit`.

@@ -4,11 +4,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 use std::{env, fs};
 
+use lock_cas::CasConfig;
 use lock_core::kit::{CredentialHelper, TIMEOUT_RANGE, check_duration};
 use lock_core::{Error, Result, StoreUrl};
 
-const KEYS: [&str; 7] =
-    ["clock_skew", "context", "durable", "kubeconfig", "login_timeout", "response_timeout", "server"];
+const KEYS: [&str; 8] =
+    ["clock_skew", "context", "durable", "kubeconfig", "login_timeout", "prune_after", "response_timeout", "server"];
 const POD_NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
 
 /// The settings of a [`KubernetesStore`](crate::KubernetesStore).
@@ -31,6 +32,9 @@ pub struct KubernetesConfig {
     pub login_timeout: Duration,
     /// How far the clocks of the API servers may differ. The default is 1 s.
     pub clock_skew: Duration,
+    /// New names delete the Leases of names that have been unused for this long. The default is 7 days, and zero keeps
+    /// them.
+    pub prune_after: Duration,
 }
 
 impl KubernetesConfig {
@@ -45,6 +49,7 @@ impl KubernetesConfig {
             response_timeout: Duration::from_secs(5),
             login_timeout: CredentialHelper::DEFAULT_TIMEOUT,
             clock_skew: Duration::from_secs(1),
+            prune_after: CasConfig::DEFAULT_PRUNE_AFTER,
         }
     }
 
@@ -70,6 +75,7 @@ impl KubernetesConfig {
             response_timeout: url.duration("response_timeout")?.unwrap_or(default.response_timeout),
             login_timeout: url.duration("login_timeout")?.unwrap_or(default.login_timeout),
             clock_skew: url.duration("clock_skew")?.unwrap_or(default.clock_skew),
+            prune_after: CasConfig::prune_after_of(url)?,
             ..default
         };
         if hosts.is_empty() {
@@ -96,6 +102,7 @@ impl KubernetesConfig {
             let text = format!("invalid namespace {name:?}; use up to 63 lowercase letters, digits and hyphens");
             return Err(Error::invalid_config(text));
         }
+        CasConfig::check_prune_after(self.prune_after)?;
         check_duration("response_timeout", self.response_timeout, &TIMEOUT_RANGE)?;
         check_duration("login_timeout", self.login_timeout, &TIMEOUT_RANGE)?;
         check_duration("clock_skew", self.clock_skew, &TIMEOUT_RANGE)

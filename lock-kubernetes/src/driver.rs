@@ -8,8 +8,6 @@ use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl,
 use crate::config::KubernetesConfig;
 use crate::store::{KubernetesStore, SURVIVES, backend, cas_config, connect};
 
-const DEFAULT_IDLE: Duration = Duration::from_secs(7 * 24 * 3600);
-
 /// Opens the Leases of a namespace at `kubernetes://NAMESPACE`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct KubernetesDriver;
@@ -34,7 +32,8 @@ impl Driver for KubernetesDriver {
     }
 
     async fn prune(&self, url: &StoreUrl, idle: Option<Duration>) -> Result<Option<u64>> {
-        open_lazy(url, &Clock::system()).await?.prune(idle.unwrap_or(DEFAULT_IDLE)).await.map(Some)
+        let store = open_lazy(url, &Clock::system()).await?;
+        store.prune(idle.unwrap_or(store.default_idle())).await.map(Some)
     }
 }
 

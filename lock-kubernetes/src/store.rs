@@ -1,14 +1,14 @@
 //! [`Leases`]: the backend, and its guarantees.
 
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use http::{Request, Response};
-use lock_cas::{Backend, CasConfig, CasStore, Page, Read, Stamp, Update, read_pages};
+use lock_cas::{Backend, CasConfig, CasStore, PRUNING_PAGE_RECORDS, Page, Read, Stamp, Update, read_pages};
 use lock_core::{Clock, Error, Fact, Fault, Faults, Finding, Result, StoreHints, async_trait};
 
-use crate::client::{Client, Transport};
+use crate::client::{Client, LeaseList, Transport};
 use crate::config::KubernetesConfig;
 use crate::layout::{self, Lease};
 
@@ -16,6 +16,7 @@ use crate::layout::{self, Lease};
 pub const FINDING_CODES: &[&str] = &["durability", "conditional-writes", "clock", "realm", "privileges"];
 
 pub(crate) const SURVIVES: Faults = Faults::of(&[Fault::Crash, Fault::PowerLoss, Fault::FailOver]);
+const PAGE_LEASES: usize = 500;
 
 /// A lock store on the Leases of one namespace. [`connect`] or [`connect_with`] opens it.
 pub type KubernetesStore = CasStore<Leases>;
@@ -112,6 +113,7 @@ pub(crate) fn cas_config(config: &KubernetesConfig) -> CasConfig {
     cas.is_notified = true;
     cas.response_timeout = config.response_timeout;
     cas.clock_skew = config.clock_skew;
+    cas.prune_after = config.prune_after;
     cas
 }
 
@@ -122,6 +124,17 @@ fn stamp(lease: Option<&Lease>, date: Option<SystemTime>) -> Result<Stamp> {
 fn decode(lease: Option<Lease>, date: Option<SystemTime>) -> Result<Read<LeaseVersion>> {
     let stamp = stamp(lease.as_ref(), date)?;
     Ok(Read { stored: lease.map(|lease| layout::decode(lease, |lease| LeaseVersion(lease.into()))), stamp })
+}
+
+fn decode_page(list: LeaseList, date: Option<SystemTime>) -> Result<Page<LeaseVersion>> {
+    let next = list.continue_token();
+    let mut records = Vec::new();
+    for lease in list.items.unwrap_or_default() {
+        if let Some(name) = lease.metadata.name.clone() {
+            records.push((name, decode(Some(lease), date)?));
+        }
+    }
+    Ok(Page::of_records(records, next))
 }
 
 #[async_trait]
@@ -155,18 +168,20 @@ impl Backend for Leases {
     }
 
     async fn list_page(&self, cursor: Option<String>) -> Result<Page<LeaseVersion>> {
-        let (list, date) = self.0.list(layout::LABEL, cursor.as_deref()).await?;
-        let next = list.continue_token();
-        let mut records = Vec::new();
-        for lease in list.items.unwrap_or_default() {
-            if let Some(name) = lease.metadata.name.clone() {
-                records.push((name, decode(Some(lease), date)?));
-            }
-        }
-        Ok(Page { snapshot_date: date, ..Page::of_records(records, next) })
+        let (list, date) = self.0.list(PAGE_LEASES, cursor.as_deref()).await?;
+        Ok(Page { snapshot_date: date, ..decode_page(list, date)? })
+    }
+
+    async fn pruning_page(&self, cursor: Option<String>, _idle: Duration) -> Result<Page<LeaseVersion>> {
+        let (list, date) = self.0.resume_list(PRUNING_PAGE_RECORDS, cursor.as_deref()).await?;
+        decode_page(list, date)
     }
 
     async fn delete(&self, key: &str, version: &LeaseVersion) -> Result<bool> {
+        // The record's age counts only leasehold's writes, so a Lease that another client uses would look idle.
+        if layout::is_last_written_by_other(&version.0) {
+            return Ok(false);
+        }
         self.0.delete(key, &version.0).await
     }
 

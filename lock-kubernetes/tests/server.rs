@@ -7,11 +7,12 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 use std::{env, fs};
 
-use lock_cas::{Backend as _, Update};
+use lock_cas::{Backend as _, PRUNING_PAGE_RECORDS, Update};
 use lock_conformance::steps::{grant, name};
 use lock_core::{Attempt, Claim, Clock, ErrorKind, LockStore as _, Locks, ReleaseOutcome, Result};
 use lock_kubernetes::{KubernetesConfig, KubernetesStore};
-use lock_testkit::{Kubernetes, Server as _, WAIT_TIMEOUT, until};
+use lock_testkit::fixture::{retry, unique_name};
+use lock_testkit::{Kubernetes, Server as _, WAIT_TIMEOUT, eventually, until};
 use serde_json::Value;
 
 const ROLE: &str = include_str!("../../docs/deploy/kubernetes-role.yaml");
@@ -187,6 +188,62 @@ async fn tokens_rise_after_a_lease_is_deleted_or_pruned() {
         assert_eq!(outcome == ReleaseOutcome::Held, is_pruned);
         assert_eq!(store.prune(Duration::ZERO).await.unwrap(), u64::from(is_pruned));
     }
+}
+
+#[tokio::test]
+async fn lease_that_another_client_wrote_last_is_not_pruned() {
+    let store = deployed("shared").await;
+    let cycle = async || {
+        let claim = claim();
+        grant(&store, &claim).await;
+        store.release(&claim, Duration::ZERO).await.unwrap();
+    };
+    cycle().await;
+    patch("shared", r#"{"spec": {"holderIdentity": "other", "renewTime": "2026-01-02T03:04:05.000000Z"}}"#);
+    patch("shared", r#"{"spec": {"holderIdentity": ""}}"#);
+    assert_eq!(store.prune(Duration::ZERO).await.unwrap(), 0);
+
+    cycle().await;
+    // A label is no use of the Lease.
+    patch("shared", r#"{"metadata": {"labels": {"team": "a"}}}"#);
+    assert_eq!(store.prune(Duration::ZERO).await.unwrap(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pruning_keeps_its_position_after_the_cursor_has_expired() {
+    let mut cluster = Kubernetes::start();
+    let store = open(&cluster.deploy("expired", ROLE).0).await.unwrap();
+    let backend = store.backend();
+    let filler = Update::new(String::new());
+    for number in 0..PRUNING_PAGE_RECORDS {
+        backend.write(&format!("a-{number}"), None, &filler).await.unwrap().unwrap();
+    }
+    let cursor = backend.pruning_page(None, LONG).await.unwrap().next;
+    assert!(cursor.is_some());
+    grant(&store, &claim()).await;
+    let (_, newest) = cluster.request("GET", &Kubernetes::lease_path("expired", "job"), "").unwrap();
+    cluster.compact(serde_json::from_str::<Value>(&newest).unwrap()["metadata"]["resourceVersion"].as_str().unwrap());
+
+    // A server that is starting can refuse access.
+    eventually("the server's start", async || backend.keys().await).await;
+    let expired = backend.list_page(cursor.clone()).await.unwrap_err();
+    assert!(expired.to_string().contains("410"), "{expired}");
+    let page = retry(|| backend.pruning_page(cursor.clone(), LONG)).await;
+    assert_eq!(Vec::from_iter(page.records.keys()), ["job", "lh-realm"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pruning_recovers_from_an_invalid_position() {
+    let store = open(&(CLUSTER.deploy("position", ROLE).0 + "&prune_after=1s")).await.unwrap();
+    let position = Update::new(r#"{"leasehold":1,"write":1,"cursor":"junk"}"#.to_owned());
+    store.backend().write("lh-prune", None, &position).await.unwrap().unwrap();
+    let locks = Locks::new(store);
+    locks.lock("job").run(async |_| ()).await.unwrap();
+    eventually("the old name to be pruned", async || {
+        locks.lock(unique_name("order")).run(async |_| ()).await.unwrap();
+        lease("position")["reason"] == "NotFound"
+    })
+    .await;
 }
 
 #[tokio::test]

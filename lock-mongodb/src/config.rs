@@ -4,11 +4,21 @@ use std::fs::File;
 use std::path;
 use std::time::Duration;
 
+use lock_cas::CasConfig;
 use lock_core::kit::{TIMEOUT_RANGE, example_url, host_and_port};
 use lock_core::{Error, Result, StoreUrl};
 
-const OWN_KEYS: &[&str] =
-    &["ca", "certificate", "clock_skew", "collection", "connect_timeout", "durable", "key", "response_timeout"];
+const OWN_KEYS: &[&str] = &[
+    "ca",
+    "certificate",
+    "clock_skew",
+    "collection",
+    "connect_timeout",
+    "durable",
+    "key",
+    "prune_after",
+    "response_timeout",
+];
 
 /// These select the servers, the login and TLS, so the driver gets them.
 const DRIVER_KEYS: &[&str] = &[
@@ -90,6 +100,7 @@ pub(crate) struct Config {
     pub(crate) connect_timeout: Duration,
     pub(crate) response_timeout: Duration,
     pub(crate) clock_skew: Duration,
+    pub(crate) prune_after: Duration,
 }
 
 impl Config {
@@ -112,6 +123,7 @@ impl Config {
             connect_timeout: url.duration_in("connect_timeout", &TIMEOUT_RANGE)?.unwrap_or(Duration::from_secs(3)),
             response_timeout: url.duration_in("response_timeout", &TIMEOUT_RANGE)?.unwrap_or(Duration::from_secs(5)),
             clock_skew: url.duration_in("clock_skew", &TIMEOUT_RANGE)?.unwrap_or(Duration::from_secs(1)),
+            prune_after: CasConfig::prune_after_of(&url)?,
         })
     }
 

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use lock_cas::{Backend, Page, Read, Stamp, Stored, Update, read_pages};
+use lock_cas::{Backend, PRUNING_PAGE_RECORDS, Page, Read, Stamp, Stored, Update, read_pages};
 use lock_core::{Error, ErrorKind, Finding, Result, StoreHints, async_trait};
 use mongodb::bson::{Bson, Document, Uuid, doc};
 
@@ -16,7 +16,7 @@ use crate::admin::diagnose::diagnose;
 use crate::client::{Client, reply};
 
 /// The tokens of a pruned name continue from the clock, so they rise unless that goes back by more than this.
-const MIN_PRUNED_AGE_MILLIS: i64 = 60_000;
+pub(crate) const MIN_PRUNED_AGE: Duration = Duration::from_secs(60);
 /// A page must cross a slow link within one timeout. The server also ends it at 16 MiB.
 const PAGE_RECORDS: i32 = 1000;
 
@@ -49,6 +49,28 @@ impl Collection {
             Some(Bson::Null) => Ok(None),
             _ => Err(reply::missing("value")),
         }
+    }
+
+    /// Pages by key, because a server's cursor would outlive a dropped call, and could not repeat a page.
+    async fn page(&self, after: Option<String>, size: i32) -> Result<Page<String>> {
+        let after = after.unwrap_or_default();
+        let command = doc! {
+            "find": self.name(),
+            "filter": { "_id": { "$gt": after }, "v": { "$type": "string" }, "body": { "$type": "string" } },
+            "sort": { "_id": 1 },
+            "projection": { "v": 1, "body": 1, "now": now() },
+            "batchSize": size,
+            "singleBatch": true,
+        };
+        let answer = self.query(command).await?;
+        let mut records = Vec::new();
+        for document in reply::batch(&answer)? {
+            let read = Read { stored: Some(self.stored(document)?), stamp: stamp_in(document, "now")? };
+            records.push((key_of(document)?.to_owned(), read));
+        }
+        // A short page may have reached the size limit, so only an empty one is the last.
+        let next = records.last().map(|(key, _)| key.clone());
+        Ok(Page::of_records(records, next))
     }
 
     fn stored(&self, document: &Document) -> Result<Stored<String>> {
@@ -134,30 +156,16 @@ impl Backend for Collection {
         Ok(read_pages(|cursor| self.list_page(cursor)).await?.into_keys().collect())
     }
 
-    /// Pages by key, because a server's cursor would outlive a dropped call, and could not repeat a page.
     async fn list_page(&self, after: Option<String>) -> Result<Page<String>> {
-        let after = after.unwrap_or_default();
-        let command = doc! {
-            "find": self.name(),
-            "filter": { "_id": { "$gt": after }, "v": { "$type": "string" }, "body": { "$type": "string" } },
-            "sort": { "_id": 1 },
-            "projection": { "v": 1, "body": 1, "now": now() },
-            "batchSize": PAGE_RECORDS,
-            "singleBatch": true,
-        };
-        let answer = self.query(command).await?;
-        let mut records = Vec::new();
-        for document in reply::batch(&answer)? {
-            let read = Read { stored: Some(self.stored(document)?), stamp: stamp_in(document, "now")? };
-            records.push((key_of(document)?.to_owned(), read));
-        }
-        // A short page may have reached the size limit, so only an empty one is the last.
-        let next = records.last().map(|(key, _)| key.clone());
-        Ok(Page::of_records(records, next))
+        self.page(after, PAGE_RECORDS).await
+    }
+
+    async fn pruning_page(&self, after: Option<String>, _idle: Duration) -> Result<Page<String>> {
+        self.page(after, PRUNING_PAGE_RECORDS as i32).await
     }
 
     async fn delete(&self, key: &str, version: &String) -> Result<bool> {
-        let is_old = doc! { "$lt": ["$at", { "$subtract": [now(), MIN_PRUNED_AGE_MILLIS] }] };
+        let is_old = doc! { "$lt": ["$at", { "$subtract": [now(), MIN_PRUNED_AGE.as_millis() as i64] }] };
         let arguments = doc! { "query": { "_id": key, "v": version, "$expr": is_old }, "remove": true };
         Ok(self.find_and_modify(arguments).await?.is_some())
     }

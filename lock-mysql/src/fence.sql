@@ -120,7 +120,7 @@ begin
         set is_second_current = (locate(concat('+', second_realm, '+'), concat('+', current_realms, '+')) > 0) is true;
         if not is_first_current and not is_second_current then
             signal sqlstate 'LATE0' set message_text =
-                'the fence refuses this token: a later holder was here, or another realm; pass the sequencer, or call adopt_fence_realm';
+                'the fence refuses this token: it is of another realm; in a move, pass the sequencer; otherwise call adopt_fence_realm';
         elseif not is_second_current then
             set current_realms = first_realm;
         elseif not is_first_current then
@@ -149,7 +149,7 @@ begin
                     or (this_number = seen_highest and not is_shared and not is_comparable_with_last)
                 then
                     signal sqlstate 'LATE0'
-                        set message_text = 'the fence refuses this token: a later holder was here, or another realm';
+                        set message_text = 'the fence refuses this token: a later holder was here; acquire the lock again';
                 end if;
             end if;
             set seen_exclusive = if(is_shared, seen_exclusive, this_number);

@@ -3,10 +3,11 @@
 use std::path::{self, PathBuf};
 use std::time::Duration;
 
+use lock_cas::CasConfig;
 use lock_core::kit::{TIMEOUT_RANGE, example_url, host_and_port};
 use lock_core::{Credentials, CredentialsProvider, Error, Result, StoreUrl, Tls};
 
-const KEYS: [&str; 10] = [
+const KEYS: [&str; 11] = [
     "ca",
     "certificate",
     "clock_skew",
@@ -15,6 +16,7 @@ const KEYS: [&str; 10] = [
     "durable",
     "key",
     "nkey",
+    "prune_after",
     "response_timeout",
     "tls",
 ];
@@ -33,6 +35,7 @@ pub(crate) struct Config {
     pub(crate) connect_timeout: Duration,
     pub(crate) response_timeout: Duration,
     pub(crate) clock_skew: Duration,
+    pub(crate) prune_after: Duration,
 }
 
 #[derive(Debug, PartialEq)]
@@ -72,6 +75,7 @@ impl Config {
             connect_timeout: url.duration_in("connect_timeout", &TIMEOUT_RANGE)?.unwrap_or(Duration::from_secs(3)),
             response_timeout: url.duration_in("response_timeout", &TIMEOUT_RANGE)?.unwrap_or(Duration::from_secs(5)),
             clock_skew: url.duration_in("clock_skew", &TIMEOUT_RANGE)?.unwrap_or(Duration::from_secs(1)),
+            prune_after: CasConfig::prune_after_of(url)?,
         })
     }
 }

@@ -29,8 +29,6 @@ pub const FINDING_CODES: &[&str] = &[
     "creation-time",
 ];
 
-const DEFAULT_IDLE: Duration = Duration::from_secs(7 * 24 * 3600);
-
 /// Opens a JetStream key-value bucket at `nats://HOST1,HOST2/BUCKET`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NatsDriver;
@@ -77,7 +75,7 @@ impl Driver for NatsDriver {
         let clock = Clock::system();
         let (bucket, config) = probe(url, &clock).await?;
         let store = CasStore::open_lazy(bucket, config, &clock).await?;
-        store.prune(idle.unwrap_or(DEFAULT_IDLE)).await.map(Some)
+        store.prune(idle.unwrap_or(store.default_idle())).await.map(Some)
     }
 }
 
@@ -91,6 +89,7 @@ async fn probe(url: &StoreUrl, clock: &Clock) -> Result<(Bucket, CasConfig)> {
     cas.response_timeout = config.response_timeout;
     cas.clock_resolution = Duration::from_millis(1);
     cas.clock_skew = config.clock_skew;
+    cas.prune_after = config.prune_after;
     // A temporary store makes the first read, so that it has the same time limit and retries as any other.
     CasStore::open_lazy(bucket.clone(), cas.clone(), clock).await?;
     cas.facts = facts(bucket.first_config().expect("BUG: opening a store reads a record"), config.durable);

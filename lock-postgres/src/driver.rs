@@ -51,6 +51,10 @@ impl Driver for PostgresDriver {
         let config = PostgresConfig::from_url(url)?;
         let after = Some(config.prune_after).filter(|after| !after.is_zero());
         let idle = idle.or(after).unwrap_or(PostgresConfig::DEFAULT_PRUNE_AFTER);
-        PostgresStore::connect(config).await?.prune(idle).await.map(Some)
+        let removed = match config.mode {
+            Mode::Rows => PostgresStore::connect(config).await?.prune(idle).await?,
+            Mode::Advisory(_) => AdvisoryStore::connect(config, &Clock::system()).await?.prune(idle).await?,
+        };
+        Ok(Some(removed))
     }
 }

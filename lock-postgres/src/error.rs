@@ -194,6 +194,9 @@ fn known_connect_error(server: &str, error: &sqlx::Error) -> Option<Error> {
     let text = message(error);
     let refuse = |kind, what| connect_error(server, error, Some((kind, what)));
     let known = match sqlstate(error).as_deref().map(|code| pooler_sqlstate(code, &text)) {
+        Some("28000") if requires_tls(&text) => {
+            refuse(ErrorKind::Denied, "the pooler accepts only TLS; set sslmode=require or stricter")
+        }
         Some(sqlstate) if sqlstate.starts_with("28") => {
             refuse(ErrorKind::Denied, "the server rejected the user, password or certificate")
         }
@@ -217,6 +220,16 @@ fn known_connect_error(server: &str, error: &sqlx::Error) -> Option<Error> {
     Some(known)
 }
 
+/// Returns true if a pooler refused a connection because it does not use TLS.
+pub(crate) fn pooler_requires_tls(error: &sqlx::Error) -> bool {
+    sqlstate(error).as_deref() == Some("08P01") && requires_tls(&message(error))
+}
+
+/// Returns true for PgBouncer's refusals of a connection without TLS.
+fn requires_tls(message: &str) -> bool {
+    ["SSL required", "TLS connection required"].contains(&message)
+}
+
 /// PgBouncer reports every error as 08P01, and Supavisor as XX000, so the message has to give the real code.
 fn pooler_sqlstate<'a>(sqlstate: &'a str, message: &str) -> &'a str {
     let starts = |texts: &[&str]| texts.iter().any(|text| message.starts_with(text));
@@ -226,6 +239,8 @@ fn pooler_sqlstate<'a>(sqlstate: &'a str, message: &str) -> &'a str {
         "08P01" if starts(&["no such database"]) => "3D000",
         "08P01" if starts(&["database \""]) && message.ends_with("\" does not exist") => "3D000",
         "08P01" if starts(&["no such user", "login rejected", "password authentication failed"]) => "28000",
+        "08P01" if starts(&["TLS client certificate required", "unix socket login rejected"]) => "28000",
+        "08P01" if requires_tls(message) => "28000",
         "08P01" if starts(&["no more connections allowed", "client connections exceeded"]) => "53300",
         "08P01" if message.ends_with(" authentication failed") => "28000",
         other => other,

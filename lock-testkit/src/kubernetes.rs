@@ -141,6 +141,13 @@ impl Kubernetes {
         KubeScheduler(daemon)
     }
 
+    /// Discards the history before this `resourceVersion`, as the server does every five minutes. It restarts the
+    /// server, whose cache would still have that history.
+    pub fn compact(&mut self, version: &str) {
+        run(self.etcd.etcdctl().args(["compact", version]));
+        self.restart();
+    }
+
     fn create(&self, path: &str, body: &str) -> String {
         let (status, reply) = self.request("POST", path, body).expect("a response");
         assert_eq!(status, 201, "{path}: {reply}");

@@ -1,6 +1,7 @@
 //! [`ZkDriver`]: opens `zk:` and `zks:`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use lock_core::{Clock, Driver, Guarantees, LockStore, Offers, Registry, Result, StoreKind, StoreUrl, async_trait};
 
@@ -28,5 +29,10 @@ impl Driver for ZkDriver {
 
     async fn open(&self, url: &StoreUrl, _all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {
         Ok(Arc::new(ZkStore::connect(ZkConfig::from_url(url)?, clock).await?))
+    }
+
+    /// Deletes the minimum holds that have ended, which does not depend on `idle`.
+    async fn prune(&self, url: &StoreUrl, _idle: Option<Duration>) -> Result<Option<u64>> {
+        ZkStore::connect(ZkConfig::from_url(url)?, &Clock::system()).await?.prune().await.map(Some)
     }
 }

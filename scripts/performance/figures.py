@@ -35,6 +35,14 @@ def grouped(rows: Iterable[Row], key: str) -> dict[str, list[Row]]:
     return groups
 
 
+def table(header: list[str], lines: Iterable[list[str]]) -> str:
+    return "\n".join("| " + " | ".join(cells) + " |" for cells in [header, ["---"] * len(header), *lines])
+
+
+def joined(figures: list[str]) -> str:
+    return MISSING if set(figures) <= {MISSING} else " / ".join(figures)
+
+
 def count(value: float) -> str:
     return f"{float(f'{value:.3g}'):,.0f}"
 

@@ -2,7 +2,8 @@
 
 usage: page.py DIRECTORY
 
-DIRECTORY has the layout of docs, with figures.json and idle.json in its subdirectory performance.
+DIRECTORY has the layout of docs, with figures.json and idle.json in its subdirectory performance. The pages have
+their sections on features if features.json is there too, and show features-baseline.json beside it.
 """
 
 import datetime
@@ -15,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import chart
+import features
 import summary
 from figures import (
     FEW_ROUNDS,
@@ -26,9 +28,11 @@ from figures import (
     find,
     grouped,
     hundredths,
+    joined,
     longest_wait,
     median,
     select,
+    table,
     tenths,
     values,
     with_range,
@@ -36,6 +40,7 @@ from figures import (
 
 PUBLISHED = Path(__file__).resolve().parents[2] / "docs"
 PAGES = {"page.md.in": "reference/performance.md", "benchmarks.md.in": "internals/benchmarks.md"}
+FEATURE_SECTIONS = {"features": "page-features.md.in", "feature_details": "benchmarks-features.md.in"}
 FORMAT = 2
 CYCLES = {"1 task": "serial", "64 tasks on 64 names": "names"}
 # Ends the name of a store that the idle workload runs with `poll_interval=1s`.
@@ -64,19 +69,11 @@ LIBRARIES = {
 }
 
 
-def table(header: list[str], lines: Iterable[list[str]]) -> str:
-    return "\n".join("| " + " | ".join(cells) + " |" for cells in [header, ["---"] * len(header), *lines])
-
-
 def by_client(rows: list[Row]) -> Iterable[tuple[list[str], list[Row]]]:
     """Each client's rows with the first two cells of its line; a store is named only on its first line."""
     for store, of_store in grouped(rows, "store_title").items():
         for index, (client, own) in enumerate(grouped(of_store, "client_title").items()):
             yield [store if index == 0 else "", "**leasehold**" if client == "leasehold" else client], own
-
-
-def joined(figures: list[str]) -> str:
-    return MISSING if set(figures) == {MISSING} else " / ".join(figures)
 
 
 def best_fair_peer(rows: list[Row]) -> Row | None:
@@ -222,6 +219,8 @@ def warnings(run: dict[str, Any]) -> str:
 
 def failures(rows: list[Row]) -> str:
     def workload(row: Row) -> str:
+        if "feature" in row:
+            return f"{row['client_title']} ({row['feature']}, {row['shape']})"
         return f"{row['client_title']} ({row['part']}{' of ' + str(row['processes']) if 'processes' in row else ''})"
 
     lines = []
@@ -256,6 +255,10 @@ def machine(run: dict[str, Any]) -> str:
     return f"{run['cores']} cores ({run['cpu']})"
 
 
+def date(run: dict[str, Any]) -> str:
+    return str(datetime.datetime.fromtimestamp(run["started"], datetime.timezone.utc).date())
+
+
 def speed_fields(run: dict[str, Any], rows: list[Row]) -> dict[str, str]:
     fleets = select(rows, part="fleet")
     cycles = [row for row in rows if row.get("part") in CYCLES.values()]
@@ -263,7 +266,7 @@ def speed_fields(run: dict[str, Any], rows: list[Row]) -> dict[str, str]:
     return {
         "warnings": warnings(run),
         "commit": run.get("commit") or "unknown",
-        "date": str(datetime.datetime.fromtimestamp(run["started"], datetime.timezone.utc).date()),
+        "date": date(run),
         "machine": machine(run),
         "file_system": run["file_system"] or "an unknown file system",
         "host_variation": host_variation(run),
@@ -295,11 +298,47 @@ def idle_fields(run: dict[str, Any], rows: list[Row]) -> dict[str, str]:
     }
 
 
-def read_run(directory: Path, name: str) -> tuple[dict[str, Any], list[Row]]:
-    """A partial run measures either speed or idle costs, and takes the other from the published figures."""
+def fill(source: str, fields: dict[str, str]) -> str:
+    return string.Template(Path(__file__).with_name(source).read_text(encoding="utf-8")).substitute(fields)
+
+
+def feature_sections(directory: Path) -> tuple[dict[str, str], list[Row]]:
+    """Each page's section on features, and the rows behind them. All are empty if the features were not measured."""
+    if not figures_file(directory, "features.json").exists():
+        return dict.fromkeys(FEATURE_SECTIONS, ""), []
+    run, all_rows = read_run(directory, "features.json")
+    notices = warnings(run)
+    baseline = "No baseline was recorded."
+    if figures_file(directory, "features-baseline.json").exists():
+        baseline_run, baseline_rows = read_run(directory, "features-baseline.json")
+        version = next((row["version"] for row in baseline_rows if row.get("version")), "unknown")
+        when = "in the same run" if baseline_run["started"] == run["started"] else f"on {date(baseline_run)}"
+        baseline = f"The baseline is version {version}, measured {when}."
+        notices = notices or warnings(baseline_run)
+        all_rows += [row for row in baseline_rows if find(all_rows, store=row["store"])]
+    rows = select(all_rows, part="features")
+    fields = {
+        "warnings": notices,
+        "commit": run.get("commit") or "unknown",
+        "date": date(run),
+        "machine": machine(run),
+        "baseline": baseline,
+        "overview": features.overview(rows),
+        "free": features.free_table(rows),
+        "shared": features.shared_table(rows),
+        "failures": failures(all_rows),
+    }
+    return {name: fill(source, fields) for name, source in FEATURE_SECTIONS.items()}, rows
+
+
+def figures_file(directory: Path, name: str) -> Path:
+    """A partial run measures one subject, and takes the others from the published figures."""
     figures = directory / "performance" / name
-    if not figures.exists():
-        figures = PUBLISHED / "performance" / name
+    return figures if figures.exists() else PUBLISHED / "performance" / name
+
+
+def read_run(directory: Path, name: str) -> tuple[dict[str, Any], list[Row]]:
+    figures = figures_file(directory, name)
     data = json.loads(figures.read_text(encoding="utf-8")) if figures.exists() else {}
     if data.get("run", {}).get("format") != FORMAT:
         sys.exit(f"{figures} has no run of this benchmark; run scripts/compare.sh without --page")
@@ -311,12 +350,15 @@ def main() -> None:
     run, all_rows = read_run(directory, "figures.json")
     baseline = select(all_rows, client="baseline")
     rows = [row for row in all_rows if row not in baseline]
-    fields = speed_fields(run, rows) | idle_fields(*read_run(directory, "idle.json"))
+    sections, feature_rows = feature_sections(directory)
+    fields = speed_fields(run, rows) | idle_fields(*read_run(directory, "idle.json")) | sections
     for source, page in PAGES.items():
-        template = string.Template(Path(__file__).with_name(source).read_text(encoding="utf-8"))
-        (directory / page).write_text(template.substitute(fields), encoding="utf-8")
+        (directory / page).write_text(fill(source, fields), encoding="utf-8")
     (directory / "performance/fleets.svg").write_text(chart.render(select(rows, part="fleet")), encoding="utf-8")
-    print(f"\n{summary.render(rows, baseline)}\n\nwrote {' and '.join(PAGES.values())} in {directory}")
+    print(f"\n{summary.render(rows, baseline)}")
+    if feature_rows:
+        print("\nAims of the features:", *features.aims(feature_rows), sep="\n")
+    print(f"\nwrote {' and '.join(PAGES.values())} in {directory}")
 
 
 if __name__ == "__main__":

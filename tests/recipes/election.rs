@@ -8,7 +8,7 @@ use leasehold::Locks;
 async fn serve(locks: &Locks, service: impl Future<Output = io::Result<()>>) -> io::Result<()> {
     let election = locks.election("scheduler");
     tokio::select! {
-        ended = election.lead("10.0.0.7:8080", |_leader| schedule()) => Ok(ended?),
+        ended = election.repeat("10.0.0.7:8080", |_leader| schedule()) => Ok(ended?),
         ended = follow(locks) => ended,
         ended = service => ended,
     }
@@ -25,7 +25,7 @@ async fn follow(locks: &Locks) -> io::Result<()> {
     }
 }
 
-async fn schedule() {
+async fn schedule() -> io::Result<()> {
     std::future::pending().await // your work, which runs while this process leads
 }
 

@@ -21,6 +21,17 @@ async fn begin_fenced(pool: &PgPool, fence: &FenceCondition, guard: &FencedGuard
 
 // End of the recipe.
 
+#[cfg(feature = "etcd")]
+async fn pay_invoice(etcd_url: &str, pool: &PgPool) -> Result<(), Box<dyn std::error::Error>> {
+    let locks = leasehold::connect(etcd_url).for_correctness().await?;
+    let guard = locks.lock("invoice/42").acquire().await?;
+    let mut transaction = pool.begin().await?;
+    leasehold::postgres::enter_fence(&mut transaction, &guard).await?; // fails if a later holder has entered
+    sqlx::query("update invoice set payments = payments + 1 where id = 42").execute(&mut *transaction).await?;
+    transaction.commit().await?;
+    Ok(guard.release().await?)
+}
+
 mod tests {
     use leasehold::postgres::{PostgresConfig, PostgresStore};
     use leasehold::{Error, ErrorKind, Locks};
@@ -30,6 +41,24 @@ mod tests {
 
     async fn is_free(pool: &PgPool, account: i64) -> bool {
         sqlx::query_scalar("select pg_try_advisory_xact_lock($1)").bind(account).fetch_one(pool).await.unwrap()
+    }
+
+    #[cfg(feature = "etcd")]
+    #[tokio::test]
+    async fn postgres_transaction_is_fenced_by_a_lock_on_etcd() {
+        use lock_testkit::fixture::unique_etcd_url;
+
+        let pool = PgPool::connect(&unique_postgres_url()).await.unwrap();
+        sqlx::raw_sql(leasehold::postgres::FENCE_SQL).execute(&pool).await.unwrap();
+        sqlx::raw_sql("create table invoice as select 42 as id, 0 as payments").execute(&pool).await.unwrap();
+        let url = unique_etcd_url();
+        for _ in 0..2 {
+            pay_invoice(&url, &pool).await.unwrap();
+        }
+        let of_another_store = pay_invoice(&unique_etcd_url(), &pool).await.unwrap_err();
+        assert_eq!(of_another_store.downcast_ref::<Error>().unwrap().kind(), ErrorKind::Fenced);
+        let payments: i32 = sqlx::query_scalar("select payments from invoice").fetch_one(&pool).await.unwrap();
+        assert_eq!(payments, 2);
     }
 
     #[tokio::test]

@@ -1,4 +1,5 @@
-//! Counts the instructions of an acquire and a release in the memory store, and fails if there are too many.
+//! Counts the instructions of an acquire and a release in the memory store, and of a step of work under a set of locks.
+//! Fails if there are too many.
 //!
 //! Run it with `cargo run --release --package cycle-cost`. It needs valgrind. Load does not affect the count.
 
@@ -23,11 +24,18 @@ const CASES: [Case; 2] = [Case { tasks: 1, max_instructions: 12_800 }, Case { ta
 /// The cycles of all tasks together.
 const CYCLES: u64 = 6_400;
 
+const USAGE: &str = "usage: cycle-cost [cycles TASKS COUNT | steps NAMES COUNT]";
+
 fn main() -> ExitCode {
-    let arguments =
-        std::env::args().skip(1).map(|argument| argument.parse().expect("usage: cycle-cost [TASKS CYCLES]"));
-    if let [tasks, cycles] = arguments.collect::<Vec<u64>>()[..] {
-        run(tasks, cycles);
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    if let [workload, size, count] = &arguments[..] {
+        let size = size.parse().expect(USAGE);
+        let count = count.parse().expect(USAGE);
+        match workload.as_str() {
+            "cycles" => run_cycles(size, count),
+            "steps" => run_steps(size, count),
+            _ => panic!("{USAGE}"),
+        }
         return ExitCode::SUCCESS;
     }
     if cfg!(debug_assertions) {
@@ -36,20 +44,24 @@ fn main() -> ExitCode {
     }
     let mut code = ExitCode::SUCCESS;
     for Case { tasks, max_instructions } in CASES {
-        // The difference between two counts leaves out the start of the process.
-        let instructions = (least_instructions(tasks, 2 * CYCLES) - least_instructions(tasks, CYCLES)) / CYCLES;
+        let instructions = instructions_of_one("cycles", tasks);
         println!(
             "{tasks} at a time: an acquire and a release take {instructions} instructions; {max_instructions} are accepted"
         );
-        assert!(instructions > 100, "the counted process ran no cycles");
         if instructions > max_instructions {
             code = ExitCode::FAILURE;
         }
     }
+    let few = instructions_of_one("steps", 3);
+    let many = instructions_of_one("steps", 300);
+    println!("a step of work takes {few} instructions under 3 names, and {many} under 300; twice as many are accepted");
+    if many > 2 * few {
+        code = ExitCode::FAILURE;
+    }
     code
 }
 
-fn run(tasks: u64, cycles: u64) {
+fn run_cycles(tasks: u64, cycles: u64) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let locks = if tasks == 1 { Locks::new(MemoryStore::new()) } else { Locks::new(Yielding(MemoryStore::new())) };
     runtime.block_on(async {
@@ -69,16 +81,37 @@ fn run(tasks: u64, cycles: u64) {
     });
 }
 
-/// The background thread can only add instructions, so the lowest of several counts is the best one.
-fn least_instructions(tasks: u64, cycles: u64) -> u64 {
-    (0..3).map(|_| instructions(tasks, cycles)).min().expect("three runs")
+/// Makes half of the steps under `run`, and half under `while_held`.
+fn run_steps(names: u64, steps: u64) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let all = Locks::new(MemoryStore::new()).all((0..names).map(|number| number.to_string()));
+    let work = async || {
+        for _ in 0..steps / 2 {
+            tokio::task::yield_now().await;
+        }
+    };
+    runtime.block_on(async {
+        all.run(async |_| work().await).await.expect("the locks are free");
+        let guard = all.acquire().await.expect("the locks are free");
+        guard.while_held(work()).await.expect("the locks are held");
+        guard.release().await.expect("the locks were held");
+    });
 }
 
-fn instructions(tasks: u64, cycles: u64) -> u64 {
+fn instructions_of_one(workload: &str, size: u64) -> u64 {
+    // The background thread can only add instructions, so the lowest of several counts is the best one.
+    let least = |count| (0..3).map(|_| instructions(workload, size, count)).min().expect("three runs");
+    // The difference between two counts leaves out the start of the process.
+    let instructions = (least(2 * CYCLES) - least(CYCLES)) / CYCLES;
+    assert!(instructions > 100, "the counted process ran no {workload}");
+    instructions
+}
+
+fn instructions(workload: &str, size: u64, count: u64) -> u64 {
     let output = Command::new("valgrind")
         .args(["--tool=callgrind", "--callgrind-out-file=/dev/null"])
         .arg(std::env::current_exe().expect("this program has a path"))
-        .args([tasks.to_string(), cycles.to_string()])
+        .args([workload, &size.to_string(), &count.to_string()])
         .output()
         .expect("valgrind is missing; ./test.sh --install --full installs it");
     let report = String::from_utf8_lossy(&output.stderr);

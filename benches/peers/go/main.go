@@ -1,4 +1,4 @@
-// The worker for redsync and etcd's concurrency.Mutex; see benches/peers/README.md.
+// The worker for redsync and etcd's concurrency.Mutex and Election; see benches/peers/README.md.
 //
 // usage: lock-peers redsync|etcd-concurrency ADDRESS TTL_SECONDS
 package main
@@ -33,25 +33,25 @@ func run(peer, address, seconds string) error {
 	}
 	switch peer {
 	case "redsync":
-		return serve("github.com/go-redsync/redsync/v4", redsyncLocks(address, ttl))
+		return serve("github.com/go-redsync/redsync/v4", map[string]Feature{"lock": redsyncLocks(address, ttl)})
 	case "etcd-concurrency":
-		locks, err := etcdLocks(address, ttl)
+		features, err := etcdFeatures(address, ttl)
 		if err != nil {
 			return err
 		}
-		return serve("go.etcd.io/etcd/client/v3", locks)
+		return serve("go.etcd.io/etcd/client/v3", features)
 	}
 	return fmt.Errorf("there is no peer %q", peer)
 }
 
-func serve(module string, lock func(string) Lock) error {
+func serve(module string, features map[string]Feature) error {
 	build, _ := debug.ReadBuildInfo()
 	for _, dependency := range build.Deps {
 		if dependency.Path == module {
 			fmt.Println("ready", dependency.Version)
 		}
 	}
-	(&Worker{lock: lock}).run()
+	(&Worker{features: features}).run()
 	return nil
 }
 
@@ -73,11 +73,22 @@ func redsyncLocks(address string, ttl int) func(string) Lock {
 	}
 }
 
-func etcdLocks(address string, ttl int) (func(string) Lock, error) {
+type etcdElection struct{ election *concurrency.Election }
+
+func (lock etcdElection) Lock(ctx context.Context) error {
+	return lock.election.Campaign(ctx, "leader")
+}
+
+func (lock etcdElection) Unlock(ctx context.Context) error { return lock.election.Resign(ctx) }
+
+func etcdFeatures(address string, ttl int) (map[string]Feature, error) {
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{address}, DialTimeout: 30 * time.Second})
 	if err != nil {
 		return nil, err
 	}
 	session, err := concurrency.NewSession(client, concurrency.WithTTL(ttl))
-	return func(name string) Lock { return concurrency.NewMutex(session, name) }, err
+	return map[string]Feature{
+		"lock":     func(name string) Lock { return concurrency.NewMutex(session, name) },
+		"election": func(name string) Lock { return etcdElection{concurrency.NewElection(session, name)} },
+	}, err
 }

@@ -19,7 +19,9 @@ type Lock interface {
 
 // Worker obeys the orders of the protocol with the locks of a peer.
 type Worker struct {
-	lock func(name string) Lock
+	features map[string]Feature
+	// held has what take has acquired.
+	held []Lock
 }
 
 func (worker *Worker) run() {
@@ -48,7 +50,11 @@ func (worker *Worker) obey(line string) (string, error) {
 		if _, err := fmt.Sscan(line, &word, &seconds, &work, &prefix); err != nil {
 			return "", err
 		}
-		return contend(worker.lock(prefix), duration(seconds), duration(work))
+		return contend(worker.features["lock"](prefix), duration(seconds), duration(work))
+	case "take":
+		return worker.take(line)
+	case "give":
+		return worker.give(line)
 	}
 	return "", fmt.Errorf("unknown command %q", word)
 }
@@ -80,7 +86,7 @@ func (worker *Worker) cycle(tasks, names int, seconds float64, prefix string) (s
 	waits := make([][]time.Duration, tasks)
 	var changes atomic.Int64
 	err := all(tasks, func(task int) error {
-		lock := worker.lock(fmt.Sprintf("%s-%d", prefix, task%names))
+		lock := worker.features["lock"](fmt.Sprintf("%s-%d", prefix, task%names))
 		for time.Now().Before(until) {
 			asked := time.Now()
 			if err := lock.Lock(context.Background()); err != nil {

@@ -35,6 +35,8 @@ public class Peers {
     static String peer;
     static int ttl;
     static Function<String, Lock> locks;
+    /** They use the first client, like `locks`. */
+    static Features features;
     /** The clients that stand in for processes, by address. Closing them would take seconds, so they are reused. */
     static final Map<String, List<Function<String, Lock>>> members = new HashMap<>();
     static List<Function<String, Lock>> fleet = List.of();
@@ -77,6 +79,9 @@ public class Peers {
             config.setNettyThreads(2).useSingleServer().setConnectionMinimumIdleSize(1);
         }
         RedissonClient client = Redisson.create(config);
+        if (features == null) {
+            features = new Features(Features.redisson(client, ttl));
+        }
         return name -> {
             RLock lock = peer.equals("redisson-fair") ? client.getFairLock(name) : client.getLock(name);
             return new Lock() {
@@ -96,6 +101,9 @@ public class Peers {
             CuratorFrameworkFactory.newClient(address, ttl, 30000, new ExponentialBackoffRetry(100, 10));
         client.start();
         client.blockUntilConnected();
+        if (features == null) {
+            features = new Features(Features.curator(client));
+        }
         return name -> {
             InterProcessMutex mutex = new InterProcessMutex(client, "/" + name);
             return new Lock() {
@@ -134,6 +142,12 @@ public class Peers {
                     answers.add(answer.get());
                 }
                 return String.join("\n", answers);
+            case "take":
+                return features.take(words);
+            case "give":
+                return features.give(words);
+            case "busy":
+                return features.busy(words);
             default:
                 throw new IllegalArgumentException("unknown command " + words[0]);
         }

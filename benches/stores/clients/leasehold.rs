@@ -5,11 +5,13 @@ use std::time::Duration;
 use leasehold::LockGuard;
 use leasehold::guarantees::Offer;
 
-use crate::worker::{Lock, Result, serve};
+use super::features::Features;
+use crate::worker::{Lock, Result, serve_with};
 
 pub(super) async fn work(url: &str, ttl: Duration) -> Result<()> {
     let locks = leasehold::connect(url).ttl(ttl).await?;
-    serve(env!("CARGO_PKG_VERSION"), |name| locks.lock(name)).await
+    let mut features = Features::new(locks.clone(), url);
+    serve_with(env!("CARGO_PKG_VERSION"), |name| locks.lock(name), async |words| features.obey(words).await).await
 }
 
 /// Observes the lock of the idle workload until the input ends, if the store has elections.

@@ -5,6 +5,7 @@ mod cas;
 mod consul;
 mod consul_http;
 mod etcd;
+mod features;
 mod leasehold;
 mod mongodb;
 mod mysql;

@@ -8,4 +8,5 @@ pub(crate) mod inspect;
 pub(crate) mod list;
 pub(crate) mod new_realm;
 pub(crate) mod prune;
+pub(crate) mod pruner;
 mod race;

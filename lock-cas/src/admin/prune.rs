@@ -6,8 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use lock_core::Result;
+use futures_util::future::BoxFuture;
+use futures_util::{StreamExt as _, stream};
+use lock_core::{Error, ErrorKind, Result};
 
 use super::list::{Listed, index};
 use crate::backend::Backend;
@@ -31,29 +32,57 @@ struct Found<V> {
 
 /// Returns the number of names whose holders' record was deleted.
 pub(crate) async fn prune<B: Backend>(records: &Arc<Records<B>>, idle: Duration) -> Result<u64> {
+    prune_listed(records, index(records).await?.keys, idle, CONCURRENT_DELETIONS, &Policy::SCAN).await
+}
+
+/// As [`prune`], for these records only.
+pub(super) fn prune_listed<'a, B: Backend>(
+    records: &'a Arc<Records<B>>,
+    listed: Vec<Listed<B::Version>>,
+    idle: Duration,
+    concurrency: usize,
+    policy: &'a Policy,
+) -> BoxFuture<'a, Result<u64>> {
     let mut auxiliary = Vec::new();
     let mut holders = Vec::new();
-    for listed in index(records).await?.keys {
+    for listed in listed {
         if listed.key.starts_with(QUEUE_PREFIX) || listed.key.starts_with(PRIORITY_PREFIX) {
             auxiliary.push(listed);
         } else if keys::is_for_holders(&listed.key) {
             holders.push(listed);
         }
     }
-    // Queues go first, because only the holders' record shows which of their tickets are spent.
-    prune_each(auxiliary, |listed| prune_auxiliary(records, listed, idle)).await?;
-    prune_each(holders, |listed| prune_holders(records, listed, idle)).await
+    Box::pin(async move {
+        let mut damage = None;
+        // One kind after the other, or two deletions of a queue would race, and the loser would keep its name.
+        prune_each(auxiliary, concurrency, &mut damage, |listed| prune_auxiliary(records, listed, idle, policy))
+            .await?;
+        let deleted =
+            prune_each(holders, concurrency, &mut damage, |listed| prune_holders(records, listed, idle, policy))
+                .await?;
+        damage.map_or(Ok(deleted), Err)
+    })
 }
 
-/// Returns the number of deleted records, or the first error.
-async fn prune_each<V, F>(listed: Vec<Listed<V>>, prune_one: impl Fn(Listed<V>) -> F) -> Result<u64>
+/// Returns the number of deleted records, or the first error. The error of a record that cannot be parsed goes to `damage`
+/// instead, because the records after it would never be pruned.
+async fn prune_each<V, F>(
+    listed: Vec<Listed<V>>,
+    concurrency: usize,
+    damage: &mut Option<Error>,
+    prune_one: impl Fn(Listed<V>) -> F,
+) -> Result<u64>
 where
     F: Future<Output = Result<bool>>,
 {
-    let mut results = stream::iter(listed).map(prune_one).buffer_unordered(CONCURRENT_DELETIONS);
+    let mut results = stream::iter(listed).map(prune_one).buffer_unordered(concurrency);
     let mut deleted = 0;
-    while let Some(is_deleted) = results.try_next().await? {
-        deleted += u64::from(is_deleted);
+    while let Some(result) = results.next().await {
+        match result {
+            Ok(is_deleted) => deleted += u64::from(is_deleted),
+            Err(error) if error.kind() == ErrorKind::Protocol => *damage = Some(error),
+            Err(error) => return Err(error),
+        }
     }
     Ok(deleted)
 }
@@ -63,8 +92,9 @@ async fn prune_auxiliary<B: Backend>(
     records: &Arc<Records<B>>,
     listed: Listed<B::Version>,
     idle: Duration,
+    policy: &Policy,
 ) -> Result<bool> {
-    let Some(Found { key, version, body, date }) = find(records, listed).await? else { return Ok(false) };
+    let Some(Found { key, version, body, date }) = find(records, listed, policy).await? else { return Ok(false) };
     let is_unused = if key.starts_with(QUEUE_PREFIX) {
         let queue = decode::<Record>(&key, &body)?;
         let has_no_waiters = |draft: &mut Draft<'_>| Ok(draft.queue.is_available && draft.queue.live.is_empty());
@@ -76,7 +106,7 @@ async fn prune_auxiliary<B: Backend>(
     if !is_unused {
         return Ok(false);
     }
-    records.client.delete(&key, version, &Policy::SCAN).await
+    records.client.delete(&key, version, policy).await
 }
 
 /// Deletes a holders' record if it is unused, and returns true if it did.
@@ -84,8 +114,9 @@ async fn prune_holders<B: Backend>(
     records: &Arc<Records<B>>,
     listed: Listed<B::Version>,
     idle: Duration,
+    policy: &Policy,
 ) -> Result<bool> {
-    let Some(Found { key, body, date, .. }) = find(records, listed).await? else { return Ok(false) };
+    let Some(Found { key, body, date, .. }) = find(records, listed, policy).await? else { return Ok(false) };
     let record = decode::<Record>(&key, &body)?;
     let is_backup = keys::key(&record.name, record.space) != key;
     if is_backup || !is_candidate(&record, date, idle) {
@@ -100,15 +131,26 @@ async fn prune_holders<B: Backend>(
         return Ok(false);
     }
     let Some(version) = checked.seen.versions.holders else { return Ok(false) };
-    records.client.delete(&key, version, &Policy::SCAN).await
+    // Only the holders' record shows which tickets are spent. If the queue outlived it, they would block the next caller.
+    if let Some(queue_version) = checked.seen.versions.queue {
+        let queue_key = format!("{QUEUE_PREFIX}{}", keys::stem(&record.name, record.space));
+        if !records.client.delete(&queue_key, queue_version, policy).await? {
+            return Ok(false);
+        }
+    }
+    records.client.delete(&key, version, policy).await
 }
 
 /// Takes the record from the listing, or reads it if the listing has only keys.
-async fn find<B: Backend>(records: &Records<B>, listed: Listed<B::Version>) -> Result<Option<Found<B::Version>>> {
+async fn find<B: Backend>(
+    records: &Records<B>,
+    listed: Listed<B::Version>,
+    policy: &Policy,
+) -> Result<Option<Found<B::Version>>> {
     let Listed { key, read } = listed;
     let read = match read {
         Some(read) => read,
-        None => records.client.read(&key, &Policy::SCAN).await?,
+        None => records.client.read(&key, policy).await?,
     };
     let Some(stored) = read.stored else { return Ok(None) };
     let Some(body) = stored.body else { return Ok(None) };

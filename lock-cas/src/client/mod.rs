@@ -178,6 +178,14 @@ impl<B: Backend> Client<B> {
         self.call("listing", "the records", Effect::None, &Policy::SCAN, list).await
     }
 
+    pub(crate) async fn pruning_page(&self, cursor: Option<String>, idle: Duration) -> Result<Page<B::Version>> {
+        let list = move |backend: Arc<B>, _| {
+            let cursor = cursor.clone();
+            async move { backend.pruning_page(cursor, idle).await }
+        };
+        self.call("listing", "the records", Effect::None, &Policy::PRUNING, list).await
+    }
+
     pub(crate) async fn delete(&self, key: &str, version: B::Version, policy: &Policy) -> Result<bool> {
         let delete = move |backend: Arc<B>, key: String| {
             let version = version.clone();

@@ -79,6 +79,8 @@ impl Policy {
     /// For a scan of an open store.
     pub(crate) const SCAN: Policy =
         Policy { has_worked: true, retries_denials: true, is_for_holder: false, hurry: None };
+    /// For automatic pruning, which may lack privileges that the handle's other calls have.
+    pub(crate) const PRUNING: Policy = Policy::SETUP;
     /// For a call whose failure is ignored.
     pub(crate) const ADVISORY: Policy =
         Policy { has_worked: false, retries_denials: false, is_for_holder: true, hurry: None };

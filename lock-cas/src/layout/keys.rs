@@ -9,6 +9,7 @@ use sha2::{Digest as _, Sha256};
 const RESERVED: &str = "lh-";
 pub(crate) const REALM: &str = "lh-realm";
 pub(crate) const PROBE: &str = "lh-probe";
+pub(crate) const POSITION: &str = "lh-prune";
 /// Versions that do not know these prefixes skip their keys in a scan, because they are reserved and not hashed names.
 pub(crate) const QUEUE_PREFIX: &str = "lh-queue.";
 pub(crate) const PRIORITY_PREFIX: &str = "lh-priority.";

@@ -92,6 +92,15 @@ pub(crate) struct PriorityRecord {
     pub(crate) requests: Vec<Term>,
 }
 
+/// Where automatic pruning continues.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct PositionRecord {
+    /// A random ID, which makes each body unique.
+    pub(crate) write: u64,
+    /// The backend's cursor, or `None` for the first record.
+    pub(crate) cursor: Option<String>,
+}
+
 /// The record under the realm's key, and the body of a probe.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RealmRecord {

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use lock_core::kit::{evicted_waiter, locked};
-use lock_core::{Attempt, Claim, Contention, Error, ErrorKind, Lease, Result};
+use lock_core::{Attempt, Claim, Contention, Error, ErrorKind, Lease, LockName, Result};
 
 use super::claim::{ClaimState, Plan, TicketState, Waiter};
 use super::draft::{Draft, encode_value};
@@ -29,7 +29,12 @@ enum Outcome {
     Yielded(Box<Contention>),
 }
 
-pub(crate) async fn request<B: Backend>(records: &Arc<Records<B>>, claim: &Claim) -> Result<Attempt> {
+/// Calls `on_new_name` before it creates the name's record.
+pub(crate) async fn request<B: Backend>(
+    records: &Arc<Records<B>>,
+    claim: &Claim,
+    on_new_name: impl Fn(&LockName) + Send + Sync + 'static,
+) -> Result<Attempt> {
     let state = ClaimState::<B::Version>::of(claim);
     let round_trip = records.client.latency();
     let started = records.clock.now();
@@ -40,6 +45,9 @@ pub(crate) async fn request<B: Backend>(records: &Arc<Records<B>>, claim: &Claim
             let validity = claim.ttl().saturating_sub(claim.lock_delay());
             let used = draft.times.as_of.since(started);
             draft.note_validity(validity.saturating_sub(used));
+            if draft.record.writes.is_empty() {
+                on_new_name(claim.name());
+            }
         }
         Ok(outcome)
     };

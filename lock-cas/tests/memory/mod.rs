@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
-use lock_cas::{Backend, CasConfig, CasStore, MAX_TOKENS_PER_WRITE, Read, Rival, Stamp, Stored, Update};
+use lock_cas::{
+    Backend, CasConfig, CasStore, MAX_TOKENS_PER_WRITE, PRUNING_PAGE_RECORDS, Page, Read, Rival, Stamp, Stored, Update,
+};
 use lock_conformance::Random;
 use lock_core::kit::locked;
 use lock_core::{Clock, Effect, Error, ErrorKind, HolderInfo, PollInterval, Result, StoreHints, async_trait};
@@ -54,6 +56,9 @@ pub(crate) struct State {
     /// Access to queue records and priority records is refused.
     pub(crate) denies_auxiliary_reads: bool,
     pub(crate) denies_auxiliary_writes: bool,
+    /// Writes of this key are refused.
+    pub(crate) denied_key: Option<&'static str>,
+    pub(crate) denies_deletions: bool,
     pub(crate) lists_bodies: bool,
     has_slow_write: bool,
     /// Every write conflicts until the connections have been reset this many more times.
@@ -76,6 +81,7 @@ pub(crate) struct State {
     pub(crate) late: VecDeque<(String, Option<u64>, String)>,
     pub(crate) reads: usize,
     pub(crate) writes: usize,
+    pub(crate) deletions: usize,
     pub(crate) watches: usize,
     /// The size of the bodies that were read and written.
     pub(crate) bytes: usize,
@@ -255,6 +261,9 @@ impl Memory {
         self.state().bytes += portable_size(&update.body);
         self.arrive(key).await?;
         check_access(key, self.is_restricted || self.state().denies_auxiliary_writes)?;
+        if self.state().denied_key == Some(key) {
+            return Err(Error::refused(ErrorKind::Denied, "forbidden"));
+        }
         if self.state().has_slow_write || self.state().stuck_servers > 0 {
             return Ok(None);
         }
@@ -340,9 +349,25 @@ impl Backend for Memory {
         Ok(Some(state.records.keys().map(|key| (key.clone(), self.stored(&state, key))).collect()))
     }
 
+    async fn pruning_page(&self, after: Option<String>, _idle: Duration) -> Result<Page<u64>> {
+        let list = async {
+            let state = self.state();
+            let keys = state.records.keys().filter(|key| Some(*key) > after.as_ref()).take(PRUNING_PAGE_RECORDS);
+            let records: Vec<_> = keys.map(|key| (key.clone(), self.stored(&state, key))).collect();
+            let next = records.last().map(|(key, _)| key.clone());
+            Ok(Page::of_records(records, next))
+        };
+        self.over_network(list).await
+    }
+
     async fn delete(&self, key: &str, version: &u64) -> Result<bool> {
         let delete = async {
-            let records = &mut self.state().records;
+            let mut state = self.state();
+            state.deletions += 1;
+            if state.denies_deletions {
+                return Err(Error::refused(ErrorKind::Denied, "forbidden"));
+            }
+            let records = &mut state.records;
             Ok(records.get(key).is_some_and(|record| record.0 == *version) && records.remove(key).is_some())
         };
         self.over_network(delete).await

@@ -10,6 +10,7 @@ mod handover;
 mod listing;
 mod overload;
 mod probe;
+mod pruner;
 mod pruning;
 mod queue;
 mod refusals;

@@ -13,7 +13,7 @@ pub(crate) async fn run(args: Realm, store_args: &StoreArgs) -> Result<(), Failu
     let realm = if args.new { locks.new_realm().await? } else { before.clone() };
     if args.json {
         let before = args.new.then(|| before.as_str().to_owned());
-        return output::print(&json!({ "realm": realm.as_str(), "before": before }).to_string());
+        return output::print_json(json!({ "realm": realm.as_str(), "before": before }));
     }
     output::print(&output::escape(realm.as_str()))?;
     if args.new {

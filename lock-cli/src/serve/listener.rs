@@ -1,4 +1,6 @@
 //! Accepts connections, and limits their number and duration.
+//!
+//! It uses hyper directly, because `axum` would still need these limits, and there are only a few routes.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};

@@ -44,7 +44,10 @@ async fn admit_and_route(request: &Parts, access: &Access, monitor: &Monitor) ->
     let probe = Probe::parse(path, query);
     if probe.is_none() && !access.is_authorized(&request.headers) {
         let response = line(StatusCode::UNAUTHORIZED, "send the token as a bearer token, or as any user's password");
-        return with_header(response, header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"leasehold\""));
+        // If an open page has a replaced token, a Basic challenge would open a password dialog at each of its polls.
+        let is_refused_poll = path == "/page.json" && request.headers.contains_key(header::AUTHORIZATION);
+        let challenge = if is_refused_poll { "Bearer realm=\"leasehold\"" } else { "Basic realm=\"leasehold\"" };
+        return with_header(response, header::WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
     }
     let is_read = request.method == Method::GET || request.method == Method::HEAD;
     // HAProxy probes with OPTIONS unless it is given a method.

@@ -152,6 +152,7 @@ fn in_memory() -> Option<(File, PathBuf)> {
     None
 }
 
+/// `tempfile` would need as much code to set the prefix and to keep the file.
 fn temporary() -> Option<(File, PathBuf)> {
     let name = format!("{PREFIX}{}-{}", std::process::id(), boot_time::now());
     let path = std::path::absolute(std::env::temp_dir().join(name)).ok()?;

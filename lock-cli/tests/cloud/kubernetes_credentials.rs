@@ -97,7 +97,7 @@ fn kubernetes_accepts_the_files_that_kubectl_accepts() {
     host.lock(&[("KUBECONFIG", &format!("{missing}:{kubeconfig}"))]).unwrap();
     host.assert_refused(&[("KUBECONFIG", &missing)], &missing);
     fs::remove_file(&token_file).unwrap();
-    host.assert_refused(&[], &token_file);
+    host.assert_refused(&[], "cannot use the token file");
 }
 
 #[test]

@@ -27,6 +27,28 @@ fn configured() -> Sandbox {
 }
 
 #[test]
+fn doctor_judges_the_ttl_of_the_profile() {
+    let sandbox = configured();
+    leasehold(&sandbox, &["--config", "service.toml", "--profile", "reports", "init"]).output().unwrap();
+    let doctor = ["--config", "service.toml", "--profile", "reports", "doctor", "--json"];
+    for (option, ttl) in [(&[][..], "420s"), (&["--ttl", "90s"], "90s")] {
+        let report = exec(leasehold(&sandbox, &doctor).args(option)).json().to_string();
+        assert!(report.contains(&format!("a TTL of {ttl}")), "{report}");
+    }
+}
+
+#[cfg(feature = "redis")]
+#[test]
+fn command_does_not_defer_its_connection() {
+    let sandbox = Sandbox::new();
+    let url = format!("redis://127.0.0.1:{}", lock_testkit::free_port());
+    std::fs::write(sandbox.path("down.toml"), format!("[locks.a]\nurl = '{url}'\ndefer-if-unavailable = true"))
+        .unwrap();
+    let result = exec(&mut leasehold(&sandbox, &["--config", "down.toml", "realm"]));
+    assert_eq!(result.code, Some(69), "{result:?}");
+}
+
+#[test]
 fn profile_sets_the_store_and_ttl() {
     let sandbox = configured();
     let job =

@@ -183,6 +183,10 @@ fn password_of_the_old_store_stays_out_of_the_environment() {
     assert_eq!(sandbox.run(&["--move-from", &old, "outer"], nested).end().code, Some(78));
     let mut with_variable = sandbox.leasehold(&["run", "outer", "sh", "-c", nested]);
     assert_eq!(with_variable.env("LEASEHOLD_MOVE_FROM", &old).output().unwrap().status.code(), Some(75));
+
+    let encoded = format!("{old}&prefix=a%40b");
+    assert_eq!(sandbox.exec(&["acquire", "--store", &encoded, "--ttl", "1h", "job"]).code, Some(0));
+    assert_eq!(with_variable.env("LEASEHOLD_MOVE_FROM", &encoded).output().unwrap().status.code(), Some(75));
 }
 
 #[tokio::test]

@@ -84,6 +84,24 @@ fn status_and_list_show_waiters() {
 }
 
 #[test]
+fn list_gives_the_queue_of_a_semaphore_once() {
+    let sandbox = Sandbox::initialized();
+    let _lock = hold(&sandbox, &[], NAME);
+    let _permits = ["first", "second"].map(|file| {
+        let holder = sandbox.run(&["--slots", "2", "--ttl", "5m", NAME], &format!("echo > {file}; {UNTIL_GO}"));
+        sandbox.line(file);
+        holder
+    });
+    let _waiter = sandbox.run(&["--slots", "2", NAME], "true");
+    waiter(&sandbox, NAME);
+    let listed = sandbox.exec(&["list", "--json"]).json();
+    let queue =
+        |row: &Value| format!("{} {}", row["share"].as_str().unwrap(), row["waiters"].as_array().unwrap().len());
+    let queues: Vec<_> = listed.as_array().unwrap().iter().map(queue).collect();
+    assert_eq!(queues, ["lock 0", "permit 1", "permit 0"]);
+}
+
+#[test]
 fn evicted_waiters_end_without_running_their_command() {
     let sandbox = Sandbox::initialized();
     crate::command::schedules::make_overdue(&sandbox, "@yearly", NAME);

@@ -69,3 +69,14 @@ fn both_versions_report_a_missed_run_until_its_schedule_is_retired() {
         second.ok("jobs --check job");
     });
 }
+
+/// The last release would never make an edited line active again.
+#[test]
+#[ignore = "full tier"]
+fn line_of_the_last_release_is_not_taken_for_edited() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = format!("sqlite:{}", directory.path().join("locks.db").display());
+    let line = |time| format!("run --schedule '0 {time} 1 1 *' --time-zone UTC job -- echo ran");
+    assert_eq!(Program::released(&store).ok(&line(17)), "ran");
+    assert_eq!(Program::today(&store).ok(&line(9)), "ran");
+}

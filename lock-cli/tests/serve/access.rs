@@ -66,6 +66,25 @@ fn mistakes_end_the_command_with_a_remedy() {
 }
 
 #[test]
+fn address_is_not_announced_for_a_missing_file() {
+    let output = Store::sqlite().output(&["serve", "--listen", "127.0.0.1:0", "--store", "sqlite:missing.db"]);
+    let error = String::from_utf8(output.stderr).unwrap();
+    assert!(error.lines().count() == 1 && error.contains("init"), "{error}");
+}
+
+#[test]
+fn replaced_token_opens_a_password_dialog_only_on_a_reload() {
+    let store = Store::sqlite();
+    fs::write(store.path("token"), "0123456789abcdef").unwrap();
+    let server = store.serve(&["--token-file", "token"]);
+    let challenge = |request, headers| server.send(request, headers).headers["www-authenticate"].clone();
+    let replaced = ["Authorization: Basic Og=="];
+    assert!(challenge("GET /page.json", &replaced).starts_with("Bearer "));
+    assert!(challenge("GET /page.json", &[]).starts_with("Basic "));
+    assert!(challenge("GET /", &replaced).starts_with("Basic "));
+}
+
+#[test]
 fn read_only_redis_user_sees_everything_but_secrets() {
     let redis = RedisServer::start(&["--user", "viewer", "on", ">S3cret", "~*", "&*", "+@all", "-@write"]);
     let store = Store::redis(&redis);

@@ -6,6 +6,7 @@ use lock_testkit::{Process, free_port, wait_until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::serve::fixture::Server;
 use crate::serve::http;
 
 /// Most of these keep Chromium off the network.
@@ -47,6 +48,14 @@ impl Browser {
         Browser { port, session, _driver: driver, _profile: profile }
     }
 
+    /// Starts a browser that shows the page of this server.
+    pub(crate) fn showing(server: &Server) -> Browser {
+        let browser = Browser::start();
+        browser.open(&format!("http://127.0.0.1:{}/", server.port));
+        browser.wait_for("#freshness", "Live");
+        browser
+    }
+
     fn post(&self, path: &str, body: &Value) -> Value {
         post(self.port, &format!("{}/{path}", self.session), body)
     }
@@ -64,6 +73,18 @@ impl Browser {
             keys.chars().flat_map(|key| ["keyDown", "keyUp"].map(|kind| json!({ "type": kind, "value": key })));
         let keyboard = json!({ "type": "key", "id": "keyboard", "actions": actions.collect::<Value>() });
         self.post("actions", &json!({ "actions": [keyboard] }));
+    }
+
+    /// Selects the text of the element that matches `selector` and has exactly this text.
+    pub(crate) fn select(&self, selector: &str, text: &str) {
+        let element =
+            format!("[...document.querySelectorAll('{selector}')].find(e => e.textContent === {})", json!(text));
+        self.evaluate(&format!("getSelection().selectAllChildren({element})"));
+    }
+
+    /// What the user would copy.
+    pub(crate) fn selection(&self) -> String {
+        self.evaluate("getSelection().toString()").as_str().unwrap().to_owned()
     }
 
     pub(crate) fn set_width(&self, width: u32) {

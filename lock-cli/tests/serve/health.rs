@@ -34,7 +34,7 @@ fn failure_stands_until_a_later_run_has_succeeded() {
     let scan = scan(&server);
     assert_eq!(scan["unhealthy_jobs"], 1);
     assert_eq!(strip(&scan), ["running", "failed", "failed"]);
-    assert!(scan["jobs"][0]["problems"][0].as_str().unwrap().contains("second"), "{scan}");
+    assert!(scan["jobs"][0]["problems"][0][0]["text"].as_str().unwrap().contains("second"), "{scan}");
 
     std::fs::write(store.path("finish"), "").unwrap();
     assert!(third.wait().success());

@@ -39,6 +39,16 @@ fn json_equals_the_commands_output() {
 }
 
 #[test]
+fn list_gives_the_queue_of_a_semaphore_once() {
+    let store = Store::sqlite();
+    let _commands = [(); 3].map(|()| store.start(&["run", "--slots", "2", "--ttl", "5m", QUEUED_NAME, "sleep", "600"]));
+    let list = store
+        .serve(&[])
+        .wait_for("/api/list", |list| list.json()[1].is_object() && list.json()[0]["waiters"][0].is_object());
+    assert_eq!(list.json()[1]["waiters"], json!([]));
+}
+
+#[test]
 fn metrics_describe_locks_and_jobs() {
     let store = Store::sqlite();
     store.run_job("backup", "true");
@@ -126,6 +136,22 @@ fn server_waits_for_a_redis_that_is_down_at_startup() {
     assert!(page["error"].is_string() && page["scan"].is_null(), "{page}");
     redis.start_again();
     server.wait_for_status("/healthz", 200);
+}
+
+#[test]
+fn server_follows_an_sqlite_file_that_is_created_again() {
+    let store = Store::sqlite();
+    let (viewed, only_probed) = (store.serve(&[]), store.serve(&[]));
+    viewed.wait_for_status("/healthz", 200);
+    only_probed.wait_for_status("/leader/deploy", 404);
+    for file in ["locks.db", "locks.db-wal", "locks.db-shm"] {
+        std::fs::remove_file(store.path(file)).unwrap();
+    }
+    viewed.wait_for("/page.json", |page| page.json()["error"].as_str().is_some_and(|error| error.contains("init")));
+    store.succeed(&["init"]);
+    store.acquire("deploy");
+    viewed.wait_for("/api/list", |list| list.json()[0]["name"] == "deploy");
+    only_probed.wait_for_status("/leader/deploy", 200);
 }
 
 #[test]

@@ -6,4 +6,5 @@ pub(crate) mod guarantees;
 pub(crate) mod init;
 pub(crate) mod inspect;
 pub(crate) mod list;
+pub(crate) mod prune;
 pub(crate) mod waiters;

@@ -1,12 +1,11 @@
-//! Listing and evicting waiters, and removing the keys of dead ones.
+//! Listing and evicting waiters.
 
 use std::time::Duration;
 
 use lock_core::{Error, ErrorKind, Eviction, HeldBy, LockName, Result, Space};
 
 use crate::client::CallKind;
-use crate::layout::kv::{KvOp, MAX_TXN_OPS};
-use crate::layout::queue::{Queue, Ticket, flag_key, is_abandoned};
+use crate::layout::queue::{Queue, Ticket, flag_key};
 use crate::protocol::Context;
 use crate::protocol::holders::Holders;
 
@@ -41,19 +40,4 @@ pub(crate) async fn evict(cx: &Context, name: &LockName, seen: &HeldBy) -> Resul
     }
     let text = format!("evicting a waiter for \"{name}\" failed: its ticket keeps changing; try again");
     Err(Error::refused(ErrorKind::Unavailable, text))
-}
-
-/// Deletes the queue keys that no waiter has written for a minute, and returns their number.
-pub(crate) async fn prune(cx: &Context) -> Result<u64> {
-    let mut keys = cx.client.list_keys(&cx.keys.prefix).await?;
-    keys.retain(|key| cx.keys.is_in_queue(key));
-    let mut deleted = 0;
-    for page in keys.chunks(MAX_TXN_OPS) {
-        let pairs = cx.client.read(CallKind::Request, page).await?;
-        for pair in pairs.into_iter().filter(is_abandoned) {
-            let ops = [KvOp::delete_if(&pair.key, pair.modify_index)];
-            deleted += u64::from(cx.client.transact(CallKind::Request, "pruning", &ops, true).await?.is_ok());
-        }
-    }
-    Ok(deleted)
 }

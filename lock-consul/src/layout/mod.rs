@@ -2,6 +2,7 @@
 
 pub(crate) mod keys;
 pub(crate) mod kv;
+pub(crate) mod offer;
 pub(crate) mod queue;
 pub(crate) mod record;
 pub(crate) mod semaphore;

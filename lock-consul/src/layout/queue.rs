@@ -11,6 +11,7 @@ use lock_core::{Claim, HeldBy, Holder, Share, Space};
 use serde::{Deserialize, Serialize};
 
 use super::kv::{KvOp, Pair};
+use super::offer::Offer;
 use super::record::wall_clock;
 
 /// A waiter rewrites a ticket of this age.
@@ -150,15 +151,30 @@ pub(crate) struct Queue {
     /// In order, including expired and evicted ones.
     tickets: Vec<Ticket>,
     flag: Option<Pair>,
+    /// Oldest first.
+    pub(crate) offers: Vec<Offer>,
 }
 
 impl Queue {
     pub(crate) fn parse(prefix: String, mut pairs: Vec<Pair>) -> Queue {
         let flag_key = flag_key(&prefix);
         let flag = pairs.iter().position(|pair| pair.key == flag_key).map(|at| pairs.swap_remove(at));
+        let mut offers: Vec<_> = pairs.iter().filter_map(|pair| Offer::parse(&prefix, pair)).collect();
+        offers.sort_by_key(|offer| offer.pair.create_index);
         let mut tickets: Vec<_> = pairs.into_iter().filter_map(Ticket::parse).collect();
         tickets.sort_by_key(|ticket| ticket.position.place);
-        Queue { prefix, tickets, flag }
+        Queue { prefix, tickets, flag, offers }
+    }
+
+    pub(crate) fn offer_of(&self, session: &str) -> Option<&Offer> {
+        self.offers.iter().find(|offer| offer.session() == session)
+    }
+
+    /// The operations that take a claim with this session out of the queue when it is granted.
+    pub(crate) fn grant(&self, holder: Holder, session: &str) -> Vec<KvOp> {
+        let mut ops = self.removals(holder);
+        ops.extend(self.offer_of(session).into_iter().flat_map(Offer::consume));
+        ops
     }
 
     pub(crate) fn ticket_of(&self, holder: Holder) -> Option<&Ticket> {
@@ -174,6 +190,11 @@ impl Queue {
     pub(crate) fn ahead_of(&self, position: Option<Position>) -> Vec<&Ticket> {
         let place = position.map_or(u64::MAX, |position| position.place);
         self.waiting().take_while(|ticket| ticket.position.place < place).collect()
+    }
+
+    /// The limits of the waiters before this position, followed by `own`.
+    pub(crate) fn limits_up_to(&self, position: Option<Position>, own: u32) -> Vec<u32> {
+        self.ahead_of(position).into_iter().map(Ticket::limit).chain([own]).collect()
     }
 
     /// Drops this holder's ticket from the snapshot.

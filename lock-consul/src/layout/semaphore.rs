@@ -105,10 +105,7 @@ impl Semaphore {
         let mut document = self.document.clone();
         let mut ops = Vec::new();
         if !document.has_room(permits) {
-            for (ended, pair) in self.ended().take(MAX_REMOVED) {
-                ops.extend([KvOp::lock(&pair.key, session, b"", SEMAPHORE_FLAGS), KvOp::delete(&pair.key)]);
-                document.holders.remove(ended);
-            }
+            ops = self.remove_ended_from(&mut document, session);
         }
         let is_complete = self.ended().count() <= MAX_REMOVED || document.has_room(permits);
         if is_complete {
@@ -117,6 +114,24 @@ impl Semaphore {
         }
         ops.push(self.write(&document));
         Addition { ops, is_complete }
+    }
+
+    /// Removes some ended holders from this snapshot, and returns the operations that must accompany its write.
+    pub(crate) fn remove_ended(&mut self, session: &str) -> Vec<KvOp> {
+        let mut document = self.document.clone();
+        let ops = self.remove_ended_from(&mut document, session);
+        self.document = document;
+        ops
+    }
+
+    /// The returned operations fail during the lock-delay of a removed holder. They need any live `session`.
+    fn remove_ended_from(&self, document: &mut Document, session: &str) -> Vec<KvOp> {
+        let mut ops = Vec::new();
+        for (ended, pair) in self.ended().take(MAX_REMOVED) {
+            ops.extend([KvOp::lock(&pair.key, session, b"", SEMAPHORE_FLAGS), KvOp::delete(&pair.key)]);
+            document.holders.remove(ended);
+        }
+        ops
     }
 
     /// The operations that replace a holder by another session, or remove it.

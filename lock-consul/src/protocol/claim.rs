@@ -30,6 +30,8 @@ pub(super) struct ClaimState {
     /// The ACL token may not write the queue, so the claim competes like one of Consul's own clients.
     pub(super) ignores_queue: bool,
     pub(super) may_have_ticket: bool,
+    /// The key of its [offer](super::offer), if that may exist.
+    pub(super) offer: Option<String>,
     pub(super) position: Option<Position>,
     pub(super) follows: Option<WatchedTicket>,
     pub(super) poll: QueuePoll,

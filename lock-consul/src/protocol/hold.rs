@@ -26,7 +26,7 @@
 //!
 //! 1. [`open_hold`] opens a blocker with a TTL of 60 s, which Consul keeps until 120 s. The timer is a session with a
 //!    TTL of 30 s, which Consul keeps until 60 s.
-//! 2. At 1 s, A exits. Otherwise it would destroy the blocker at 60 s, which frees the name ([`end_later`]).
+//! 2. At 1 s, A exits. Otherwise it would destroy the blocker at 60 s, which frees the name ([`end_blocker`]).
 //! 3. At 40 s, B requests the lock. Its clock is 30 s fast, so the hold seems to be over. But the timer's session still
 //!    exists, and B is refused.
 //! 4. At 61 s, C requests the lock. Its clock has passed the end, and the timer is gone. It deletes the key and
@@ -37,10 +37,9 @@
 
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use lock_core::kit::WEAKENED_EVENT;
-use lock_core::{Claim, Error, ErrorKind, Result, runtime};
+use lock_core::{Claim, Error, ErrorKind, Result};
 
 use super::Context;
 use crate::client::CallKind;
@@ -137,13 +136,13 @@ pub(super) fn end_holds<'a>(cx: &'a Context, pairs: Vec<&'a Pair>) -> BoxFuture<
     })
 }
 
-/// Ends a hold after `time` if this process still runs, which also frees the name for other programs.
-pub(super) fn end_later(cx: &Context, claim: &Claim, blocker: Blocker, time: Duration) {
+/// Returns a future that ends the claim's hold after `time`, even if the handle is dropped.
+pub(super) fn end_blocker(cx: &Context, claim: &Claim, blocker: Blocker, time: Duration) -> BoxFuture<'static, ()> {
     let client = cx.client.clone();
     let clock = cx.clock.clone();
     let has_delay = !cx.has_node;
     let key = cx.keys.holder_key(claim.name(), claim.share().space(), &blocker.id);
-    let end = async move {
+    Box::pin(async move {
         clock.sleep_until(clock.now().after(time)).await;
         if has_delay {
             // If this fails, the name is free only after the lock-delay.
@@ -151,9 +150,5 @@ pub(super) fn end_later(cx: &Context, claim: &Claim, blocker: Blocker, time: Dur
             drop(client.transact(CallKind::Release, "unblocking a name", &ops, true).await);
         }
         client.destroy_session(&blocker.id).await;
-    };
-    match runtime::background() {
-        Ok(background) => drop(background.spawn(end.boxed())),
-        Err(error) => tracing::debug!(%error, "the next client will end the hold"),
-    }
+    })
 }

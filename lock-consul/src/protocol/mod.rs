@@ -6,6 +6,7 @@ pub(crate) mod editor;
 pub(crate) mod hold;
 pub(crate) mod holders;
 mod nudge;
+mod offer;
 pub(crate) mod publish;
 mod queue;
 pub(crate) mod realm;
@@ -13,6 +14,7 @@ pub(crate) mod release;
 pub(crate) mod renew;
 pub(crate) mod runs;
 mod session;
+pub(crate) mod unused;
 pub(crate) mod wait;
 
 use std::sync::atomic::AtomicU32;

@@ -4,7 +4,7 @@
 //!
 //! | state | step |
 //! |---|---|
-//! | Waiting | Remove the claim's ticket. |
+//! | Waiting | Remove the claim's offer and its ticket. |
 //! | In flight | Withdraw its unanswered transactions. |
 //! | Granted or possibly written | Delete its key. For a minimum hold, replace the holder with a [`Blocker`] instead. |
 //! | On a dedicated session | End the session. |
@@ -19,18 +19,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::{Claim, Error, ErrorKind, ReleaseOutcome, Result, Space};
+use futures_util::FutureExt as _;
+use lock_core::{Claim, Error, ErrorKind, ReleaseOutcome, Result, Space, runtime};
 
 use super::acquire::carrier::withdraw;
 use super::acquire::permit::Races;
 use super::claim::{Carrier, carrier_of, state};
 use super::editor::Editors;
-use super::hold::{end_later, open_hold};
+use super::hold::{end_blocker, open_hold};
 use super::holders::Holders;
-use super::{Context, Outcome, queue};
+use super::unused::delete_unused;
+use super::{Context, Outcome, offer, queue};
 use crate::client::CallKind;
+use crate::error::with_effect;
 use crate::layout::kv::KvOp;
-use crate::layout::record::Blocker;
+use crate::layout::record::{Blocker, encode_vacant, record_in};
 
 /// The maximum number of attempts to release a lock whose value is being changed.
 const MAX_LOCK_ATTEMPTS: usize = 3;
@@ -45,6 +48,10 @@ pub(crate) async fn release(
     linger: Duration,
 ) -> Result<ReleaseOutcome> {
     state(claim).is_released = true;
+    let may_have_offer = state(claim).offer.is_some();
+    if may_have_offer {
+        Box::pin(offer::withdraw(cx, CallKind::Release, claim)).await?;
+    }
     let may_have_ticket = state(claim).may_have_ticket;
     if may_have_ticket {
         Box::pin(queue::leave(cx, claim)).await?;
@@ -83,6 +90,27 @@ pub(crate) async fn release(
         Box::pin(queue::call_first(cx, claim)).await;
     }
     Ok(if was_held { ReleaseOutcome::Held } else { ReleaseOutcome::NotHeld })
+}
+
+/// Ends a hold after `time` if this process still runs, which also frees the name for other programs.
+fn end_later(cx: &Arc<Context>, claim: &Claim, blocker: Blocker, time: Duration) {
+    let ending = end_blocker(cx, claim, blocker, time);
+    let semaphore = (claim.share().space() == Space::Permits).then(|| claim.name().clone());
+    let handle = Arc::downgrade(cx);
+    let end = async move {
+        ending.await;
+        // If the name is never used again, nothing else would delete its document.
+        if let Some(name) = semaphore
+            && let Some(cx) = handle.upgrade()
+            && let Err(error) = delete_unused(&cx, &[name]).await
+        {
+            tracing::debug!(%error, "could not delete an unused semaphore");
+        }
+    };
+    match runtime::background() {
+        Ok(background) => drop(background.spawn(end.boxed())),
+        Err(error) => tracing::debug!(%error, "the next client will end the hold"),
+    }
 }
 
 /// Returns false if the claim does not hold the lock.
@@ -146,24 +174,20 @@ async fn release_permit<'a>(
     carrier: &Carrier,
     active_blocker: impl Fn() -> Option<&'a Blocker>,
 ) -> Result<bool> {
-    let mut races = Races::new();
     // A blocker counts only if the document lists it, so a release with a hold cannot use the fallback below.
-    while active_blocker().is_some() {
-        let (holders, waiters) = queue::read(cx, CallKind::Release, claim).await?;
-        state(claim).has_waiters = waiters.waiting().next().is_some();
-        let Some(own) = holders.keys().into_iter().find(|pair| carrier.holds(claim, pair)) else { return Ok(false) };
-        if holders.replace(own, active_blocker()).await?.is_some() {
-            return Ok(true);
-        }
-        if active_blocker().is_some() {
-            races.lost(claim.name()).await?;
-        }
+    let passed = pass_permit(cx, claim, carrier, active_blocker).await;
+    let has_offered = state(claim).offer.is_some();
+    if let Some(was_held) = passed.map_err(|error| with_effect(error, has_offered))? {
+        // An offer that stays cannot be served any more, and ends with the blocker.
+        drop(offer::withdraw(cx, CallKind::Release, claim).await);
+        return Ok(was_held);
     }
     let editor = editors.of(cx, claim.name());
     let gives_up_at = editor.ended_batches() + MAX_RELEASE_BATCHES;
     loop {
         if let Outcome::Applied(was_held) = editor.remove(claim, carrier.id()).await? {
-            return Ok(was_held);
+            // The permit is also gone if the offer was served just before the hold ended.
+            return Ok(was_held || has_offered);
         }
         if editor.ended_batches() >= gives_up_at {
             break;
@@ -173,5 +197,41 @@ async fn release_permit<'a>(
     let key = cx.keys.permit_key(claim.name(), carrier.id());
     let ops = [KvOp::check_session(&key, carrier.id()), KvOp::delete(&key)];
     let deleted = cx.client.transact(CallKind::Release, "releasing a permit", &ops, false).await?;
-    Ok(deleted.is_ok())
+    Ok(deleted.is_ok() || has_offered)
+}
+
+/// Passes the claim's permit to the blocker, and returns whether it had one. Returns `None` if the hold ends first.
+async fn pass_permit<'a>(
+    cx: &Context,
+    claim: &Claim,
+    carrier: &Carrier,
+    active_blocker: impl Fn() -> Option<&'a Blocker>,
+) -> Result<Option<bool>> {
+    let mut races = Races::new();
+    while let Some(blocker) = active_blocker() {
+        let (holders, waiters) = queue::read(cx, CallKind::Release, claim).await?;
+        state(claim).has_waiters = waiters.waiting().next().is_some();
+        let Some(own) = holders.keys().into_iter().find(|pair| carrier.holds(claim, pair)) else {
+            let has_offer = state(claim).offer.is_some();
+            if !has_offer {
+                return Ok(Some(false));
+            }
+            // The document was read before the keys, and the offer may have been served in between. Without the claim's
+            // key it cannot be served any more, so a second read is final.
+            let holders = Holders::read(cx, CallKind::Release, claim.name(), Space::Permits).await?;
+            return Ok(Some(holders.semaphore.live_key(&blocker.id).is_some()));
+        };
+        if holders.replace(own, active_blocker()).await?.is_some() {
+            return Ok(Some(true));
+        }
+        if active_blocker().is_none() {
+            break;
+        }
+        if races.should_offer() && waiters.offer_of(&blocker.id).is_none() {
+            let record = encode_vacant(record_in(own).as_ref(), blocker);
+            offer::offer_hold(cx, claim, carrier.id(), &blocker.id, &record).await?;
+        }
+        races.lost(claim.name()).await?;
+    }
+    Ok(None)
 }

@@ -1,5 +1,7 @@
 //! The blocking [`Election`] and [`Leader`].
 
+use std::fmt::Display;
+
 use tokio::sync::watch;
 
 use super::cancellation::Cancellation;
@@ -7,6 +9,7 @@ use super::description::Description;
 use super::guard::BlockingGuard;
 use super::wait_for::wait_for;
 use crate::engine::ReleaseWait;
+use crate::locks::election::{log_failed_work, output_unless_lost};
 use crate::locks::guard::sealed::Held as _;
 use crate::locks::leases::HasLeases as _;
 use crate::locks::level::Levels;
@@ -24,6 +27,28 @@ pub type FencedLeader = Leader<crate::FencedGuard>;
 
 /// # Leading
 impl<G: Guard> Description<crate::Election<G>> {
+    /// Runs `work` on this thread each time this caller is elected, like [`crate::Election::repeat`]. Returns `Ok` once
+    /// the election is [cancelled](Description::cancelled_by) or the handle is closed or shut down, after any term in
+    /// progress. As with [`lead`](Description::lead), the work is not interrupted.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Election::repeat`] and [`campaign`](Description::campaign).
+    pub fn repeat<E: Display>(
+        &self,
+        value: impl AsRef<[u8]>,
+        mut work: impl FnMut(&Leader<G>) -> Result<(), E>,
+    ) -> Result<()> {
+        loop {
+            let led = self.lead(&value, |leader| log_failed_work(leader.lease().claim().name(), work(leader)));
+            match self.wait_for(self.inner().pause_after(led)) {
+                Ok(()) => {}
+                Err(error) if error.is_shutdown() || error.kind() == ErrorKind::Cancelled => return Ok(()),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
     /// Runs `work` each time this caller is elected. When `work` completes while the caller is still the
     /// leader, resigns and returns its output. If leadership was lost first, `work` runs again after the
     /// next election win. The work is not interrupted: it should [check](crate::Validity::check) its lease
@@ -41,9 +66,8 @@ impl<G: Guard> Description<crate::Election<G>> {
             let leader = BlockingGuard::new(self.wait_for(self.inner().campaign_through_outages(value))?);
             let term = leader.while_held(|_| Levels::outermost(&[leader.lease()]).enter(|| work(&leader)));
             if let Ok(output) = term {
-                // The work is done, so an unconfirmed resignation changes nothing.
-                let _ = wait_for(leader.into_async().leases().release(ReleaseWait::FirstAttempt));
-                return Ok(output);
+                let resigned = wait_for(leader.into_async().leases().release(ReleaseWait::FirstAttempt));
+                return output_unless_lost(output, resigned);
             }
         }
     }

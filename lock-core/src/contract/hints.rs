@@ -1,7 +1,5 @@
 //! [`StoreHints`]: what the core needs to know about how a store behaves.
 
-use std::num::NonZeroUsize;
-
 /// Tells the core how a store behaves, where its [`Guarantees`](crate::Guarantees) do not.
 ///
 /// The default suits most stores. Start from it, or from the hints of the store that you wrap, and change single fields.
@@ -42,9 +40,4 @@ pub struct StoreHints {
 
     /// What to check after a call has timed out. The core reads the hints at that moment, and adds this to its error.
     pub timeout_hint: Option<String>,
-
-    /// How many reads and writes of run records may be in flight, if the store serves them one at a time. The core
-    /// queues the others, so that they do not time out behind each other. Only this workspace's stores set it.
-    #[doc(hidden)]
-    pub max_concurrent_run_calls: Option<NonZeroUsize>,
 }

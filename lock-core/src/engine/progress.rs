@@ -8,23 +8,18 @@
 //!
 //! Later requests and renewals extend nothing, because they could hide a dead connection.
 
-use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::pin;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use super::backlog::Backlog;
 use super::call::answer_within;
-use crate::sync::locked;
 use crate::types::{Clock, Moment, Result};
 
 /// While other releases complete, a release's timeout is repeatedly extended by a quarter. Releases that start within
 /// that time of each other may complete in any order.
 const EXTENSIONS_PER_LIMIT: u32 = 4;
-
-/// Requests that are sent within this time share an entry, which bounds the memory at any rate.
-const SEND_RESOLUTION: Duration = Duration::from_millis(1);
 
 /// The store's recent answers.
 #[derive(Default)]
@@ -33,14 +28,7 @@ pub(super) struct Progress {
     answers: AtomicU64,
     /// The latest start time of a completed release, in nanoseconds.
     newest_answered: AtomicU64,
-    /// Both times rise from front to back.
-    requests: Mutex<VecDeque<AnsweredRequest>>,
-}
-
-struct AnsweredRequest {
-    sent: Moment,
-    /// One call timeout after its answer.
-    extends_until: Moment,
+    requests: Backlog,
 }
 
 impl Progress {
@@ -68,7 +56,7 @@ impl Progress {
             let is_overtaken = newest_answered > began.after(extension).as_nanos();
             let are_others_answered = self.answers.load(Ordering::Relaxed) != answers_before;
 
-            timeout = self.time_left_behind_requests(clock, began);
+            timeout = self.requests.time_left(clock, began);
             if are_others_answered && !is_overtaken {
                 timeout = timeout.max(extension);
             }
@@ -80,33 +68,12 @@ impl Progress {
 
     /// Notes that the store has just answered a request.
     pub(super) fn note_request(&self, clock: &Clock, limit: Duration, sent: Moment) {
-        let mut requests = locked(&self.requests);
-        // Read under the lock, so that the entries stay in order.
-        let now = clock.now();
-        while requests.front().is_some_and(|oldest| oldest.extends_until <= now) {
-            requests.pop_front();
-        }
-        // A release that is behind a later request is also behind this one, whose answer is newer.
-        while requests.back().is_some_and(|last| last.sent > sent) {
-            requests.pop_back();
-        }
-        let extends_until = now.after(limit);
-        match requests.back_mut() {
-            Some(last) if sent.since(last.sent) < SEND_RESOLUTION => last.extends_until = extends_until,
-            _ => requests.push_back(AnsweredRequest { sent, extends_until }),
-        }
+        self.requests.note_answer(clock, limit, sent);
     }
 
     /// True if the store has answered a request from before `sent` within the last half of `limit`. An older answer
     /// may have been on its way when an outage began.
     pub(super) fn is_in_backlog(&self, clock: &Clock, limit: Duration, sent: Moment) -> bool {
-        self.time_left_behind_requests(clock, sent) > limit / 2
-    }
-
-    fn time_left_behind_requests(&self, clock: &Clock, began: Moment) -> Duration {
-        let requests = locked(&self.requests);
-        let earlier_count = requests.partition_point(|request| request.sent <= began);
-        let Some(last_earlier) = earlier_count.checked_sub(1) else { return Duration::ZERO };
-        clock.until(requests[last_earlier].extends_until)
+        self.requests.time_left(clock, sent) > limit / 2
     }
 }

@@ -1,4 +1,6 @@
 //! What Linux's mount table says about a path.
+//!
+//! `procfs-core` leaves `\040` escaped, and refuses the whole table if one path is not UTF-8.
 
 use std::ffi::OsString;
 use std::io;

@@ -237,6 +237,7 @@ impl<G: Guard> Locks<G> {
 }
 
 async fn abandoned_mark(log: &RunLog) -> Result<Option<Mark>> {
+    log.engine.connected().await?;
     if log.engine.store.run_store().is_none() {
         return Ok(None);
     }

@@ -281,7 +281,10 @@ impl<G: Guard> Job<G> {
     pub(super) fn run_log(&self) -> Result<RunLog> {
         let owner = self.lock.owner();
         let log = RunLog { engine: owner.engine().clone(), name: self.lock.name()?.clone() };
-        owner.require(&Guarantees::NONE.run_records(true))?;
+        // A loop must outlast the outage of a store that has not connected yet. Each call of the log checks it then.
+        if log.engine.store.is_connected() {
+            owner.require(&Guarantees::NONE.run_records(true))?;
+        }
         Ok(log)
     }
 

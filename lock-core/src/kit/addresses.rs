@@ -1,8 +1,8 @@
 //! Connecting to a host name that has several addresses.
 //!
 //! Most clients try one address after another, so a silent one uses up the time of the others. That is ordinary on
-//! Windows, where `localhost` is `::1` first, and a closed port is reported only after two seconds. Dividing the timeout
-//! would fail on a distant server, so the attempts overlap instead.
+//! Windows, where `localhost` is `::1` first, and a closed port is reported only after two seconds. Dividing the timeout,
+//! as `hyper-util` does, would fail on a distant server, so the attempts overlap instead.
 
 use std::io;
 use std::net::SocketAddr;

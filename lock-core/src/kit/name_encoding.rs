@@ -9,6 +9,7 @@ use crate::types::LockName;
 ///
 /// `is_plain` gets the character and its byte offset in the name.
 pub fn encode_name(name: &LockName, is_plain: impl Fn(usize, char) -> bool) -> Cow<'_, str> {
+    // `percent-encoding` would escape all non-ASCII characters, and so change stored keys.
     let name = name.as_str();
     let is_plain = |(at, c): (usize, char)| c != '%' && is_plain(at, c);
     let Some((first, _)) = name.char_indices().find(|&at| !is_plain(at)) else { return Cow::Borrowed(name) };
@@ -31,6 +32,7 @@ pub fn encode_name(name: &LockName, is_plain: impl Fn(usize, char) -> bool) -> C
 /// Encodings that [`encode_name`] would not produce are accepted too. If other programs write to the same
 /// keyspace, encode the name again and compare.
 pub fn decode_name(encoded: &str) -> Option<LockName> {
+    // `percent-encoding` would keep a `%` that starts no escape, and so take a store's own keys for names.
     let mut parts = encoded.split('%');
     let mut bytes = parts.next()?.as_bytes().to_vec();
     for part in parts {

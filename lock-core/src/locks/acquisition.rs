@@ -11,6 +11,7 @@ use super::handle::EngineHandle;
 use super::held_lease::{HeldLease, check_value};
 use super::options::LockOptions;
 use super::step::{Role, Step};
+use crate::contract::StoreCall;
 use crate::engine::{AcquireRequest, WaitLimit, acquire};
 use crate::types::{Error, Expiry, Guarantees, LockName, Offer, Offers, Result, Share};
 use crate::{observe, runtime};
@@ -23,6 +24,13 @@ pub(super) struct Acquisition<'a> {
     pub(super) share: Share,
     /// The value that the holder publishes.
     pub(super) value: Option<Arc<[u8]>>,
+}
+
+/// A request, or the wait for the store that it must be checked against.
+#[allow(clippy::large_enum_variant, reason = "a box would cost every acquire an allocation")]
+enum Request {
+    Checked(AcquireRequest),
+    AwaitsStore(StoreCall<AcquireRequest>),
 }
 
 impl Acquisition<'_> {
@@ -58,16 +66,24 @@ impl Acquisition<'_> {
         step: Step,
         finish: fn(Option<T>) -> R,
     ) -> impl Future<Output = Result<R>> + Send + 'static + use<T, R> {
-        let wanted = self.request(wait_limit, step);
+        let request = if self.owner.engine().store.is_connected() {
+            self.checked_request(wait_limit, step).map(Request::Checked)
+        } else {
+            self.request_once_connected(wait_limit, step).map(Request::AwaitsStore)
+        };
         let owner = self.owner.clone();
         let class = self.options.class;
         let LockOptions { hold_at_least, at_most, write_mark, .. } = *self.options;
         async move {
-            let mut wanted = wanted?;
+            // The mark's time limit counts from here, and so includes a wait for the connection.
+            let mark = write_mark.map(|write| (write, owner.engine().clock.now()));
+            let mut wanted = match request? {
+                Request::Checked(wanted) => wanted,
+                Request::AwaitsStore(checked) => checked.await?,
+            };
             // Without this, a caller's loop over a store that answers at once would starve other tasks.
             tokio::task::coop::consume_budget().await;
             wanted.caller = Some(owner.engine().guards.caller());
-            let mark = write_mark.map(|write| (write, owner.engine().clock.now()));
             let span = tracing::debug_span!(
                 "acquire",
                 otel.kind = "client",
@@ -98,7 +114,21 @@ impl Acquisition<'_> {
         }
     }
 
-    fn request(&self, wait_limit: WaitLimit, step: Step) -> Result<AcquireRequest> {
+    /// Checks at once what does not depend on the store, so that an outage hides no invalid name or setting.
+    fn request_once_connected(&self, wait_limit: WaitLimit, step: Step) -> Result<StoreCall<AcquireRequest>> {
+        let unchecked = self.request(self.name.clone()?, wait_limit, step)?;
+        let owner = self.owner.clone();
+        let options = self.options.clone();
+        Ok(Box::pin(runtime::on_any_runtime(async move {
+            let time_left = owner.engine().connected_for(&unchecked).await?;
+            let AcquireRequest { name, share, value, .. } = unchecked;
+            Acquisition { owner: &owner, name: &Ok(name), options: &options, share, value }
+                .checked_request(time_left, step)
+        })))
+    }
+
+    /// Returns the request if the store, which must be connected, can serve it.
+    fn checked_request(&self, wait_limit: WaitLimit, step: Step) -> Result<AcquireRequest> {
         let name = self.name.clone()?;
         let publish = if self.value.is_some() { Offer::Publish.into() } else { Offers::NONE };
         self.owner.require_offers(self.share.needs() | self.options.needs() | publish)?;
@@ -119,13 +149,19 @@ impl Acquisition<'_> {
                  second holder; use detach, followed by extend_holder and release_holder",
             ));
         }
-        let margin = engine.clock.margin(self.options.ttl);
-        let mut request = self.options.request(name, self.share, wait_limit, step, margin)?;
+        let request = self.request(name, wait_limit, step)?;
         guarantees.limits.check(request.ttl, request.lock_delay, request.fixed, self.options.hold_at_least)?;
         let may_stretch = guarantees.limits.stretches_hold && self.options.hold_at_least.is_some();
         if may_stretch && !engine.has_reported_hold.swap(true, Ordering::Relaxed) {
             observe::hold_may_stretch(&request.name);
         }
+        Ok(request)
+    }
+
+    fn request(&self, name: LockName, wait_limit: WaitLimit, step: Step) -> Result<AcquireRequest> {
+        let engine = self.owner.engine();
+        let margin = engine.clock.margin(self.options.ttl);
+        let mut request = self.options.request(name, self.share, wait_limit, step, margin)?;
         if let Some(value) = &self.value {
             check_value(value)?;
         }

@@ -1,17 +1,18 @@
 //! [`AnyOf`]: one of several names.
 
+use std::collections::VecDeque;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::select_all;
-use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::time::timeout;
 
 use super::guard::{Guard, LockGuard};
 use super::handle::EngineHandle;
 use super::lock::Lock;
+use super::lookahead::Lookahead;
 use super::multi::non_empty;
 use super::scoped::run_methods;
 use super::step::{CallStart, Role};
@@ -56,9 +57,9 @@ impl<G: Guard> AnyOf<G> {
     /// Acquires a free lock, starting the search at a random one, or else the first that becomes free. The
     /// future owns its data and can be spawned.
     ///
-    /// The search tries one name at a time, and the caller joins the names' queues only afterwards. After a quarter of
-    /// the wait limit, the search skips the names that a read shows to be held. It tries the others even past the limit.
-    /// With a limit of zero, it tries every name.
+    /// The search tries one name at a time, and the caller joins the names' queues only afterwards. After a refusal, it
+    /// also reads the names ahead, in groups that double, and tries those that are held last. It tries the others even
+    /// past the wait limit.
     ///
     /// # Errors
     ///
@@ -75,74 +76,77 @@ impl<G: Guard> AnyOf<G> {
         let limit = self.wait_limit();
         let locks = self.search_order()?;
         let started = CallStart::now(&locks[0].owner().engine().clock);
-        for (index, lock) in locks.iter().enumerate() {
-            match lock.try_before_waiting(started).await {
+        let mut lookahead = Lookahead::new(&locks);
+        let mut order: VecDeque<usize> = (0..locks.len()).collect();
+        let mut visited_count = 0;
+        while let Some(index) = order.pop_front() {
+            if index == visited_count {
+                visited_count += 1;
+                // A held name is tried last, because it may be free by then. If the caller queued at once for all
+                // names, every other caller's tries would fail and they would queue too, which halves a pool's rate.
+                if lookahead.obstacle(index).is_some() {
+                    if !limit.is_zero() {
+                        order.push_back(index);
+                    }
+                    continue;
+                }
+            }
+            let lock = locks[index];
+            match lookahead.during(index, lock.try_before_waiting(started).boxed()).await {
                 Ok(Some(guard)) => return Ok(guard),
                 Ok(None) => {}
                 // During a shutdown, this may concern only a name that the caller holds.
                 Err(error) if error.kind() == ErrorKind::Closed => {}
-                Err(error) if error.is_retryable() => return self.wait_after_failure(lock, error, started).await,
+                Err(error) if error.is_retryable() => {
+                    drop(lookahead);
+                    return self.wait_after_failure(lock, error, started).await;
+                }
                 Err(error) => return Err(error),
             }
             // Most of the limit is kept for the queues, because a try never gets a name that has waiters.
             if !limit.is_zero() && started.elapsed() >= limit / 4 {
-                let (tried, untried) = locks.split_at(index + 1);
+                drop(lookahead);
+                let (tried, untried) = locks.split_at(visited_count);
                 return self.finish_search(tried, untried, started).await;
             }
         }
+        drop(lookahead);
         self.wait_for_any(started).await
     }
 
-    /// Continues a search that takes too long. It reads all names together, and skips those that a read has shown to be
-    /// held. No try waits for a read, so one that is slow or fails only saves nothing.
-    ///
-    /// Requesting all names together would take each free one for a moment, and so refuse other callers.
+    /// Continues a search that takes too long, by reading all names together.
     async fn finish_search(&self, tried: &[&Lock<G>], untried: &[&Lock<G>], started: CallStart<'_>) -> Result<G> {
         let locks = [untried, tried].concat();
-        let mut reads = FuturesUnordered::new();
-        for (index, lock) in locks.iter().enumerate() {
-            reads.push(async move { (index, lock.obstacle().await) });
-        }
-        let mut obstacles = vec![None; locks.len()];
+        let mut lookahead = Lookahead::of_all(&locks);
         let mut closed = None;
         for (index, lock) in locks.iter().enumerate() {
             // A name may have become free since its try. Only a caller without time to wait needs to try it again.
             if index == untried.len() && started.elapsed() < self.wait_limit() {
-                drop(reads);
+                drop(lookahead);
                 return self.wait_for_any(started).await;
             }
-            if obstacles[index].is_some() {
+            if lookahead.obstacle(index).is_some() {
                 continue;
             }
-            let mut attempt = lock.try_before_waiting(started).boxed();
-            let result = loop {
-                tokio::select! {
-                    biased;
-                    Some((read, obstacle)) = reads.next() => obstacles[read] = obstacle,
-                    result = &mut attempt => break result,
-                }
-            };
-            match result {
+            match lookahead.during(index, lock.try_before_waiting(started).boxed()).await {
                 Ok(Some(guard)) => return Ok(guard),
                 Ok(None) => {}
                 Err(error) if error.kind() == ErrorKind::Closed => closed = Some(error),
                 Err(error) if error.is_retryable() => {
-                    // A read that nobody polls could keep a connection from the next requests.
-                    drop(reads);
+                    drop(lookahead);
                     return self.wait_after_failure(lock, error, started).await;
                 }
                 Err(error) => return Err(error),
             }
         }
-        drop(reads);
+        let first_held = (0..locks.len()).find_map(|index| Some((locks[index], lookahead.obstacle(index)?.clone())));
+        drop(lookahead);
 
         if let Some(error) = closed {
             return Err(error);
         }
-        for (lock, obstacle) in locks.iter().zip(obstacles) {
-            if let Some(by) = obstacle {
-                return Err(lock.give_up(by));
-            }
+        if let Some((lock, by)) = first_held {
+            return Err(lock.give_up(by));
         }
         // A try does not say which holder has refused it, but this request does.
         locks[0].acquire_as(Role::Whole, started).await
@@ -195,7 +199,8 @@ impl<G: Guard> AnyOf<G> {
         }
     }
 
-    /// Acquires one of the locks without waiting. Returns `None` if all are held.
+    /// Acquires one of the locks without waiting. It searches as [`acquire`](AnyOf::acquire) does, but skips the names
+    /// that a read shows as held. Returns `None` if all are held.
     ///
     /// # Errors
     ///
@@ -206,8 +211,13 @@ impl<G: Guard> AnyOf<G> {
     /// As [`Lock::acquire`].
     pub async fn try_acquire(&self) -> Result<Option<G>> {
         let mut refusal = Ok(());
-        for lock in self.search_order()? {
-            match lock.try_acquire().await {
+        let locks = self.search_order()?;
+        let mut lookahead = Lookahead::new(&locks);
+        for (index, lock) in locks.iter().enumerate() {
+            if lookahead.obstacle(index).is_some() {
+                continue;
+            }
+            match lookahead.during(index, lock.try_acquire().boxed()).await {
                 Ok(Some(guard)) => return Ok(Some(guard)),
                 Ok(None) => {}
                 // During a shutdown, this may concern only a name that the caller holds.

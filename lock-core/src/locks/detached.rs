@@ -137,6 +137,7 @@ impl<G: Guard> Locks<G> {
     pub async fn extend_holder(&self, name: impl AsRef<str>, holder: Holder, ttl: Duration) -> Result<()> {
         let name = LockName::new(name)?;
         let engine = self.engine();
+        engine.connected().await?;
         self.require(&BY_HOLDER)?;
         LockOptions::check_ttl(ttl)?;
         self.guarantees().limits.check(ttl, Duration::ZERO, true, None)?;

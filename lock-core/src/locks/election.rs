@@ -5,6 +5,7 @@ use std::future::{Future, poll_fn};
 use std::ops::Deref;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::watch;
 
@@ -57,6 +58,10 @@ description! {
     Election
 }
 
+/// How long [`Election::repeat`] stays out of the election after a term. A healthy standby can take over meanwhile, and
+/// work that fails at once does not keep the store busy.
+const PAUSE_AFTER_TERM: Duration = Duration::from_secs(1);
+
 /// How one term of a leader ended.
 enum TermEnd<T> {
     /// Leadership was lost, so the caller campaigns again.
@@ -74,6 +79,86 @@ impl<G: Guard> Election<G> {
         election
     }
 
+    /// Runs `work` each time this caller is elected, until the handle is shut down. Use it for a role that must always
+    /// have a leader.
+    ///
+    /// When `work` returns, this logs its error as a warning, resigns, pauses for a second and campaigns again. Losses,
+    /// outages and shutdowns are handled as by [`lead`](Election::lead), but a shutdown returns `Ok`. The future does not
+    /// borrow `self`, so it can be spawned.
+    ///
+    /// ```
+    /// # use lock_core as leasehold;
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold::Result<()> {
+    /// # let locks = leasehold::Locks::new(leasehold::MemoryStore::new());
+    /// # async fn relay_outbox() -> std::io::Result<()> { Ok(()) }
+    /// # async fn serve_until_stopped() {}
+    /// let relay = locks.election("outbox").repeat("10.0.0.7", |_leader| relay_outbox());
+    /// let service = async {
+    ///     serve_until_stopped().await;
+    ///     locks.shutdown(std::time::Duration::from_secs(20)).await;
+    ///     Ok(())
+    /// };
+    /// // If the campaign fails, the service ends too, so that its supervisor restarts it.
+    /// tokio::try_join!(relay, service)?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`campaign`](Election::campaign), if the error is not retryable or the [`wait`](Election::wait) limit is
+    /// reached.
+    ///
+    /// # Panics
+    ///
+    /// A panic of `work` resigns and ends the loop, so await a spawned `repeat` while it runs.
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`lead`](Election::lead).
+    pub fn repeat<V, F, W, E>(&self, value: V, work: F) -> impl Future<Output = Result<()>> + use<G, V, F, W, E>
+    where
+        V: AsRef<[u8]>,
+        F: FnMut(Arc<Leader<G>>) -> W,
+        W: Future<Output = Result<(), E>>,
+        E: fmt::Display,
+    {
+        let election = self.clone();
+        let value = value.as_ref().to_vec();
+        let mut work = Box::new(work);
+        async move {
+            loop {
+                let term = |leader: Arc<Leader<G>>| {
+                    let name = leader.lease().claim().name().clone();
+                    // Boxed, because the block would store it twice. With `map` instead, the compiler could not prove
+                    // that work which returns a boxed error is `Send`.
+                    let working = Box::pin(work(leader));
+                    async move { log_failed_work(&name, working.await) }
+                };
+                let led = election.lead_owned(value.clone(), term).await;
+                match election.pause_after(led).await {
+                    Ok(()) => {}
+                    Err(error) if error.is_shutdown() => return Ok(()),
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+    }
+
+    /// Pauses `repeat` after a call of `lead`. Fails with the error that ends the loop.
+    pub(crate) async fn pause_after(&self, led: Result<()>) -> Result<()> {
+        if let Err(error) = led {
+            if error.kind() != ErrorKind::Lost {
+                return Err(error);
+            }
+            tracing::warn!(%error, "leadership was lost before the resignation");
+        }
+        let pause = async {
+            tokio::time::sleep(PAUSE_AFTER_TERM).await;
+            Ok(())
+        };
+        runtime::on_any_runtime(self.lifecycle().while_open(pause)).await
+    }
+
     /// Runs `work` each time this caller is elected. When `work` completes while the caller is still the
     /// leader, resigns and returns its output. If leadership is lost, `work` is dropped at its current await
     /// point and the caller campaigns again. Store outages are waited out, up to the election's own
@@ -82,6 +167,8 @@ impl<G: Guard> Election<G> {
     /// [`Locks::shutdown`](crate::Locks::shutdown) ends a standby at once, and gives a leader's work a grace period in
     /// which to [notice](crate::Locks::shutting_down) and return. [`Locks::close`](crate::Locks::close) drops `work`
     /// without one. Both resign, so that a standby takes over immediately.
+    ///
+    /// An error of `work` is its output, and so ends the candidacy. [`repeat`](Election::repeat) campaigns again instead.
     ///
     /// `work` is called once per term, so it must clone whatever its future takes ownership of.
     ///
@@ -101,7 +188,8 @@ impl<G: Guard> Election<G> {
     ///
     /// As [`campaign`](Election::campaign), if the error is not retryable or the [`wait`](Election::wait)
     /// limit is reached; [`Closed`](ErrorKind::Closed) if the handle was closed or shut down before the work
-    /// returned.
+    /// returned; [`Lost`](ErrorKind::Lost) if the work [finished](Error::work_finished), but the resignation showed that
+    /// the store no longer had the lease.
     ///
     /// # Cancel safety
     ///
@@ -164,9 +252,8 @@ impl<G: Guard> Election<G> {
                 let term = SharedGuard::new(election.win(&candidate, &value).await?);
                 let ended = election.serve(&candidate, &term.0, pin!(work(term.0.clone()))).await;
                 if let TermEnd::Final(result) = ended {
-                    // The work is over, so an unconfirmed resignation changes nothing.
-                    let _ = term.0.lease().release_in_place(ReleaseWait::FirstAttempt).await;
-                    return result;
+                    let resigned = term.0.lease().release_in_place(ReleaseWait::FirstAttempt).await;
+                    return output_unless_lost(result?, resigned);
                 }
             }
         }
@@ -200,8 +287,8 @@ impl<G: Guard> Election<G> {
                 let term = SharedGuard::new(self.win(&candidate, &value).await?);
                 let ended = self.serve(&candidate, &term.0, pin!((*work)(&term.0))).await;
                 if let TermEnd::Final(result) = ended {
-                    let _ = term.0.lease().release_in_place(ReleaseWait::FirstAttempt).await;
-                    return result;
+                    let resigned = term.0.lease().release_in_place(ReleaseWait::FirstAttempt).await;
+                    return output_unless_lost(result?, resigned);
                 }
             }
         }
@@ -250,6 +337,22 @@ impl<G: Guard> Election<G> {
     }
 }
 
+/// The result of `lead` for work that has finished. The resignation may be the first call to show a loss.
+pub(crate) fn output_unless_lost<T>(output: T, resigned: Result<()>) -> Result<T> {
+    match resigned {
+        Err(error) if error.kind() == ErrorKind::Lost => Err(error.with_work(WorkState::Finished)),
+        // The work is over, so an unconfirmed resignation changes nothing.
+        Ok(()) | Err(_) => Ok(output),
+    }
+}
+
+/// Logs the error with which the work of `repeat` has ended, if any.
+pub(crate) fn log_failed_work(name: &LockName, worked: Result<(), impl fmt::Display>) {
+    if let Err(error) = worked {
+        tracing::warn!(%name, %error, "the leader's work failed");
+    }
+}
+
 /// # Finding the leader
 impl<G: Guard> Election<G> {
     /// Returns the current leader and its value, or `None` if there is no leader.
@@ -292,6 +395,7 @@ impl<G: Guard> Election<G> {
     /// This method is read-only and cancel safe. Watching stops when the last receiver is dropped, the
     /// handle is closed, or the store has refused access for 30 seconds. The channel then closes, and holds `None`.
     pub async fn observe(&self) -> Result<watch::Receiver<Option<HeldBy>>> {
+        self.owner.engine().connected().await?;
         self.owner.require_offers(Offer::Publish.into())?;
         let observer = Observer::new(&self.owner, self.name.clone()?);
         let seen = observer.holders().await?;
@@ -367,7 +471,7 @@ impl<G: Guard> Election<G> {
 /// # lead_once(&leasehold::Locks::new(leasehold::MemoryStore::new())).await }
 /// ```
 ///
-/// To campaign again after each loss, use [`Election::lead`].
+/// To campaign again after each loss, use [`Election::repeat`] or [`Election::lead`].
 #[must_use = "dropping the leader resigns immediately; bind it to a name"]
 pub struct Leader<G: Guard = LockGuard>(G);
 

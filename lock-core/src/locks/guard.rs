@@ -23,7 +23,8 @@ macro_rules! guard {
                 self.0.token()
             }
 
-            /// Renews the lease now, in addition to the background renewals.
+            /// Renews the lease now, in addition to the background renewals. Behind a proxy, a success may leave less
+            /// than the whole TTL, so rely only on [`remaining`](Validity::remaining).
             ///
             /// # Errors
             ///

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use super::candidates::Candidates;
 use super::overdue::GateReadings;
-use super::settings::{Alternatives, Defaults, ErasedMove};
+use super::settings::{Alternatives, Defaults};
 use crate::contract::refusal;
 use crate::engine::{Engine, Phase, WorkTask};
 use crate::types::{Guarantees, Offers, Result};
@@ -18,37 +18,29 @@ pub(crate) struct EngineHandle {
     engine: Arc<Engine>,
     defaults: Defaults,
     alternatives: Option<Alternatives>,
-    moving: Option<ErasedMove>,
     /// Each task that runs work to completion holds a receiver.
     tasks: watch::Sender<()>,
     candidates: Candidates,
     gate_readings: GateReadings,
+    /// Held by the one search of `any_of` that may read ahead.
+    pub(super) lookahead_turn: tokio::sync::Mutex<()>,
 }
 
 impl EngineHandle {
-    pub(crate) fn new(
-        engine: Arc<Engine>,
-        defaults: Defaults,
-        alternatives: Option<Alternatives>,
-        moving: Option<ErasedMove>,
-    ) -> EngineHandle {
+    pub(crate) fn new(engine: Arc<Engine>, defaults: Defaults, alternatives: Option<Alternatives>) -> EngineHandle {
         EngineHandle {
             engine,
             defaults,
             alternatives,
-            moving,
             tasks: watch::Sender::new(()),
             candidates: Candidates::default(),
             gate_readings: GateReadings::default(),
+            lookahead_turn: tokio::sync::Mutex::new(()),
         }
     }
 
     pub(crate) fn engine(&self) -> &Arc<Engine> {
         &self.engine
-    }
-
-    pub(crate) fn moving(&self) -> Option<&ErasedMove> {
-        self.moving.as_ref()
     }
 
     pub(crate) fn defaults(&self) -> Defaults {
@@ -96,6 +88,7 @@ impl EngineHandle {
 
     /// Checks that the store provides these guarantees. The error lists suitable stores.
     pub(crate) fn require(&self, least: &Guarantees) -> Result<()> {
+        self.engine.store.require_connected()?;
         let advice = || match &self.alternatives {
             Some(Alternatives(suitable_stores)) => format!("; suitable stores: {}", suitable_stores(least)),
             None => String::new(),

@@ -1,19 +1,19 @@
 //! [`Leases`]: supervises work under the leases of any kind of guard.
 
-use std::future::{Future, pending, poll_fn};
+use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
 use std::task::Poll;
 use std::thread;
 
 use futures_util::FutureExt as _;
-use futures_util::future::select_all;
 use tracing::Span;
 use tracing::field::Empty;
 
 use super::guard::sealed::Held;
 use super::held_lease::HeldLease;
 use super::level::Levels;
+use super::loss_watch::first_loss;
 use super::validity::{Revocation, run_while};
 use crate::engine::{ReleaseWait, Scope};
 use crate::erased;
@@ -72,7 +72,8 @@ impl<T> Finished<T> {
 pub(crate) struct Leases<'a>(pub(super) Vec<&'a HeldLease>);
 
 impl Leases<'_> {
-    /// The levels of work that has acquired these leases.
+    /// The levels of work that has acquired these leases. A [level](super::level) records that running work holds a
+    /// name, so that a reentrant call inside that work can enter it.
     pub(crate) fn levels(&self) -> Levels {
         Levels::outermost(&self.0)
     }
@@ -103,11 +104,19 @@ impl Leases<'_> {
                 }
                 Poll::Ready(())
             }));
-            run_while(|| self.loss_in(&levels), self.lost(revocation_for(&levels)), step, self.span(), self.scope())
-                .await
+            let lost = self.lost(revocation_for(&levels));
+            run_while(
+                || self.loss_before_step(&levels),
+                || self.loss_in(&levels),
+                lost,
+                step,
+                self.span(),
+                self.scope(),
+            )
+            .await
         };
         match output {
-            Some(output) => self.finished(output, held.err()),
+            Some(output) => self.outcome(output, held.err()),
             None => Err(self.loss_error(state)),
         }
     }
@@ -115,36 +124,40 @@ impl Leases<'_> {
     /// Polls `work` to its end, even if a lease is lost meanwhile.
     pub(crate) async fn run_to_completion<W: Future>(&self, mut work: Pin<&mut W>) -> Ended<W::Output> {
         let levels = self.levels();
-        let span = self.start(&levels)?;
+        let span = self.check_before(&levels)?;
         let scope = self.scope();
         let work = poll_fn(|context| scope.enter(|| levels.enter(|| work.as_mut().poll(context))));
         let output = observe::in_span(&span, AssertUnwindSafe(work).catch_unwind()).await;
-        self.finish(&levels, &span, output)
+        self.check_after(&levels, &span, output)
     }
 
     /// Calls `work` on this thread.
     #[cfg(feature = "blocking")]
     pub(crate) fn run_blocking<T>(&self, levels: Levels, work: impl FnOnce() -> T) -> Ended<T> {
-        let span = self.start(&levels)?;
+        let span = self.check_before(&levels)?;
         let work = || levels.enter(work);
         let output = span.in_scope(|| self.scope().enter(|| catch_unwind(AssertUnwindSafe(work))));
-        self.finish(&levels, &span, output)
+        self.check_after(&levels, &span, output)
     }
 
-    fn start(&self, levels: &Levels) -> Result<Span> {
+    /// Checks the leases before work that a loss does not stop, and returns its span.
+    fn check_before(&self, levels: &Levels) -> Result<Span> {
         match self.loss_in(levels) {
             Some(_) => Err(self.loss_error(WorkState::NotStarted)),
             None => Ok(self.span()),
         }
     }
 
-    fn finish<T>(&self, levels: &Levels, span: &Span, output: thread::Result<T>) -> Ended<T> {
+    /// Checks the leases after such work.
+    fn check_after<T>(&self, levels: &Levels, span: &Span, output: thread::Result<T>) -> Ended<T> {
         let loss = self.loss_in(levels);
         observe::note_failure(span, loss);
-        self.finished(output, loss)
+        self.outcome(output, loss)
     }
 
-    fn finished<T>(&self, output: thread::Result<T>, loss: Option<LossReason>) -> Ended<T> {
+    /// The outcome of work that has returned or panicked. A panic hides a loss, because the caller resumes the panic and
+    /// so returns no error.
+    fn outcome<T>(&self, output: thread::Result<T>, loss: Option<LossReason>) -> Ended<T> {
         if output.is_err() {
             // The work panicked.
             for lease in &self.0 {
@@ -175,16 +188,16 @@ impl Leases<'_> {
         error.with_work(state)
     }
 
+    /// Checks a single lease, which every re-entry has. For several, [`first_loss`] does that without visiting each.
+    fn loss_before_step(&self, levels: &Levels) -> Option<LossReason> {
+        if self.0.len() == 1 { self.loss_in(levels) } else { None }
+    }
+
     /// Waits until a lease is lost.
-    pub(super) async fn lost(&self, revocation: Revocation) -> LossReason {
-        match self.0.len() {
-            0 => pending().await,
-            1 => self.0[0].validity().lost_with(revocation).await,
-            _ => {
-                let losses = self.0.iter().map(|lease| Box::pin(lease.validity().lost_with(revocation)));
-                let (reason, _, _) = select_all(losses).await;
-                reason
-            }
+    async fn lost(&self, revocation: Revocation) -> LossReason {
+        match self.0[..] {
+            [lease] => lease.validity().lost_with(revocation).await,
+            _ => first_loss(self.0.iter().map(|lease| lease.validity()), revocation).await,
         }
     }
 

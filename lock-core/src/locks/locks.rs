@@ -17,10 +17,10 @@ use super::lock::Lock;
 use super::rw_lock::RwLock;
 use super::semaphore::Semaphore;
 use super::sequencer::Sequencer;
-use super::settings::{ErasedMove, Settings, settings_methods};
+use super::settings::{Settings, settings_methods};
 use super::{settings, shutdown};
 use crate::contract::{BreakMode, Eviction, Finding, Listing, LockStore, can_contain_permits};
-use crate::engine::{Engine, Phase};
+use crate::engine::{Engine, ErasedMove, OpenStore, Phase, StoreSlot};
 use crate::observe::Verb;
 use crate::types::{Error, ErrorKind, Guarantees, HeldBy, HolderInfo, LockName, Realm, Result, Space};
 use crate::{engine, observe, runtime};
@@ -88,7 +88,7 @@ impl Locks {
     /// # Errors
     ///
     /// [`TooWeak`](ErrorKind::TooWeak) if the store does not meet [`Guarantees::FOR_CORRECTNESS`]. The
-    /// message lists what is missing.
+    /// message lists what is missing. As [`require`](Locks::require) if the store has not connected yet.
     pub fn for_correctness(&self) -> Result<FencedLocks> {
         self.require(&Guarantees::FOR_CORRECTNESS)?;
         Ok(Locks { owner: self.owner.clone(), guard: PhantomData })
@@ -247,7 +247,8 @@ pub fn has_unconfirmed_release(locks: &Locks) -> bool {
 
 /// # Inspecting locks
 impl<G: Guard> Locks<G> {
-    /// Returns the holders of the named lock, or an empty list if it is free.
+    /// Returns the holders of the named lock, or an empty list if it is free. For a semaphore, use
+    /// [`inspect_in`](Locks::inspect_in).
     ///
     /// # Errors
     ///
@@ -290,6 +291,7 @@ impl<G: Guard> Locks<G> {
     /// This method is read-only and cancel safe.
     pub async fn list_all(&self) -> Result<Listing> {
         let engine = self.engine();
+        engine.connected().await?;
         let mut listing = engine.within(Duration::MAX, Verb::List, engine.store.list_all(engine.call_timeout)).await?;
         listing.permits.retain(|(name, _)| !is_gate(name));
         listing.hide_overflow_records();
@@ -310,6 +312,7 @@ impl<G: Guard> Locks<G> {
     ///
     /// This method is read-only and cancel safe.
     pub async fn check(&self, sequencer: &Sequencer) -> Result<bool> {
+        self.engine().connected().await?;
         let realm = self.realm();
         let token = sequencer.token();
         for space in [Space::Locks, Space::Permits] {
@@ -338,7 +341,7 @@ impl<G: Guard> Locks<G> {
     /// This method is read-only and cancel safe.
     pub async fn inspect_in(&self, space: Space, name: impl AsRef<str>) -> Result<Vec<HeldBy>> {
         let name = LockName::new(name)?;
-        if !self.has(space) {
+        if !self.has(space).await? {
             return Ok(Vec::new());
         }
         let holders = self.engine().bounded(Verb::Inspect, self.engine().store.inspect(&name, space)).await?;
@@ -360,7 +363,7 @@ impl<G: Guard> Locks<G> {
         after: Option<&LockName>,
         limit: usize,
     ) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-        if !self.has(space) {
+        if !self.has(space).await? {
             return Ok(Vec::new());
         }
         let engine = self.engine();
@@ -393,7 +396,7 @@ impl<G: Guard> Locks<G> {
     /// This method is read-only and cancel safe.
     pub async fn waiters_in(&self, space: Space, name: impl AsRef<str>) -> Result<Vec<HeldBy>> {
         let name = LockName::new(name)?;
-        if !self.has(space) {
+        if !self.has(space).await? {
             return Ok(Vec::new());
         }
         let waiters = self.engine().bounded(Verb::Inspect, self.engine().store.waiters(&name, space)).await?;
@@ -401,14 +404,16 @@ impl<G: Guard> Locks<G> {
     }
 
     /// True if the store has names in this space.
-    fn has(&self, space: Space) -> bool {
-        space == Space::Locks || can_contain_permits(&*self.engine().store)
+    async fn has(&self, space: Space) -> Result<bool> {
+        self.engine().connected().await?;
+        Ok(space == Space::Locks || can_contain_permits(&*self.engine().store))
     }
 }
 
 /// # The store and its guarantees
 impl<G: Guard> Locks<G> {
-    /// Returns the guarantees of the store as it is configured.
+    /// Returns the guarantees of the store as it is configured. A
+    /// [deferred](crate::Connect::defer_if_unavailable) store has none until it connects.
     pub fn guarantees(&self) -> Guarantees {
         self.engine().store.guarantees()
     }
@@ -417,7 +422,9 @@ impl<G: Guard> Locks<G> {
     ///
     /// # Errors
     ///
-    /// [`TooWeak`](ErrorKind::TooWeak), with a message that lists what is missing.
+    /// [`TooWeak`](ErrorKind::TooWeak), with a message that lists what is missing. Until a
+    /// [deferred](crate::Connect::defer_if_unavailable) store connects, [`Unavailable`](ErrorKind::Unavailable), or the
+    /// error with which it was refused.
     pub fn require(&self, least: &Guarantees) -> Result<()> {
         self.owner.require(least)
     }
@@ -460,6 +467,7 @@ impl<G: Guard> Locks<G> {
     /// No lock is changed. At most, an empty session is left to expire.
     pub async fn diagnose(&self) -> Result<Vec<Finding>> {
         let engine = self.engine();
+        engine.connected().await?;
         let limit = if engine.store.hints().bounds_diagnosis { Duration::MAX } else { engine.call_timeout };
         engine.within(limit, Verb::Diagnose, engine.store.diagnose()).await
     }
@@ -482,6 +490,7 @@ impl<G: Guard> Locks<G> {
     pub async fn break_lock(&self, name: impl AsRef<str>, seen: &HeldBy, how: BreakMode) -> Result<Option<Eviction>> {
         let name = LockName::new(name)?;
         let engine = self.engine();
+        engine.connected().await?;
         let broken = engine.bounded(Verb::Break, engine.store.break_lock(&name, seen, how)).await?;
         let Some(mut eviction) = broken else { return Ok(None) };
         if seen.waiting {
@@ -505,6 +514,7 @@ impl<G: Guard> Locks<G> {
     ///
     /// If the future is dropped, it may or may not have taken effect.
     pub async fn new_realm(&self) -> Result<Realm> {
+        self.engine().connected().await?;
         self.engine().scan(Verb::NewRealm, self.engine().store.new_realm()).await
     }
 }
@@ -512,15 +522,21 @@ impl<G: Guard> Locks<G> {
 impl<G: Guard> Locks<G> {
     /// Creates a handle. The caller has checked that the store's guarantees suffice for `G`.
     pub(crate) fn of(store: Arc<dyn LockStore>, settings: Settings) -> Locks<G> {
+        let moving = settings.moving.clone();
+        Locks::of_slot(StoreSlot::Open(OpenStore { store, moving }), settings)
+    }
+
+    /// Like [`of`](Locks::of), for a store that may connect later.
+    pub(crate) fn of_slot(store: StoreSlot, settings: Settings) -> Locks<G> {
         let info = HolderInfo::of_this_process(&settings.holder_text);
         let call_timeout = settings.call_timeout.unwrap_or(Locks::DEFAULT_CALL_TIMEOUT);
         let engine = engine::new(store, settings.clock, call_timeout, info);
-        let owner = EngineHandle::new(engine, settings.defaults, settings.alternatives, settings.moving);
+        let owner = EngineHandle::new(engine, settings.defaults, settings.alternatives);
         Locks { owner: Arc::new(owner), guard: PhantomData }
     }
 
     pub(crate) fn moving(&self) -> Option<&ErasedMove> {
-        self.owner.moving()
+        self.engine().store.moving()
     }
 
     pub(crate) fn engine(&self) -> &Arc<Engine> {

@@ -8,9 +8,10 @@
 //! | `acquisition`, `step` | from a description to a guard, as one step of a call |
 //! | `guard`, `fenced`, `multi`, `held_lease` | guards, and the lease that each has |
 //! | `permits`, `gate`, `overdue` | several permits of one semaphore |
+//! | `rounds`, `lookahead` | concurrent calls for many names: those of a report, and the reads of `any_of` |
 //! | `detached` | leases without a guard |
 //! | `upkeep` | background work that only some leases need |
-//! | `validity`, `sequencer` | how long a lease is valid, and its proof |
+//! | `validity`, `loss_watch`, `sequencer` | how long a lease or a set of them is valid, and a lease's proof |
 //! | `leases`, `scoped`, `lock_run`, `maybe_ran`, `work_output` | the forms of `run`: a lock around some work |
 //! | `reentrant`, `reentry`, `level`, `turn_watch` | work inside other work that holds the same name |
 //! | `observer` | the current leader and its published value |
@@ -42,6 +43,8 @@ mod held_lease;
 pub(crate) mod leases;
 pub(crate) mod level;
 pub(crate) mod lock;
+mod lookahead;
+mod loss_watch;
 mod maybe_ran;
 pub(crate) mod multi;
 mod observer;
@@ -50,6 +53,7 @@ mod overdue;
 mod permits;
 mod reentrant;
 mod reentry;
+pub(crate) mod rounds;
 pub(crate) mod rw_lock;
 pub(crate) mod scoped;
 pub(crate) mod semaphore;

@@ -7,6 +7,7 @@ use super::guard::sealed::Held;
 use super::guard::{Guard, LockGuard};
 use super::leases::{HasLeases, Leases};
 use super::lock::Lock;
+use super::loss_watch::first_loss;
 use super::validity::{Revocation, Validity, run_while};
 use crate::engine::ReleaseWait;
 use crate::types::{Error, LossReason, Result};
@@ -89,7 +90,7 @@ impl<G: Held> MultiGuard<G> {
     ///
     /// This method is cancel safe.
     pub async fn lost(&self) -> LossReason {
-        self.leases().lost(Revocation::IsLoss).await
+        first_loss(self.validities(), Revocation::IsLoss).await
     }
 
     /// Runs `work` while all leases are valid, like [`Validity::while_held`].
@@ -107,7 +108,8 @@ impl<G: Held> MultiGuard<G> {
         async move {
             let mut work = work;
             let span = self.leases().span();
-            run_while(|| self.loss(), self.lost(), work.as_mut(), span, self.leases().scope()).await
+            // `lost` reads the clock before each step.
+            run_while(|| None, || self.loss(), self.lost(), work.as_mut(), span, self.leases().scope()).await
         }
     }
 

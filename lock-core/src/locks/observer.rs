@@ -33,6 +33,7 @@ impl Observer {
     /// Returns the current holders, including vacant entries.
     pub(super) async fn holders(&self) -> Result<Vec<HeldBy>> {
         let engine = self.owner.engine();
+        engine.connected().await?;
         engine.bounded(Verb::Inspect, engine.store.inspect(&self.name, Space::Locks)).await
     }
 

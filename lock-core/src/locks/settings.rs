@@ -1,10 +1,10 @@
 //! [`Settings`] of the locks of one store.
 
-use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::engine::ErasedMove;
 use crate::types::{Clock, Guarantees};
 
 /// 30 seconds, the value of Redisson's watchdog.
@@ -25,9 +25,6 @@ pub(crate) struct Settings {
     /// The store again, if it is a move.
     pub(crate) moving: Option<ErasedMove>,
 }
-
-/// The store of a move, for [`Locks::carry_over`](crate::Locks::carry_over). Its type belongs to a later layer.
-pub(crate) type ErasedMove = Arc<dyn Any + Send + Sync>;
 
 /// Lists the stores that provide the given guarantees, for an error message.
 #[derive(Clone)]

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
+use futures_util::future::select;
 use tracing::Span;
 use tracing::field::Empty;
 
@@ -130,8 +131,12 @@ impl Validity {
 
     /// Time from `now` until the validity ends.
     pub(super) fn remaining_at(&self, now: Moment) -> Duration {
-        let session_end = self.session.deadline().moment();
-        session_end.min(self.latest_end()).since(now)
+        self.valid_until().since(now)
+    }
+
+    /// When the validity ends unless the lease is renewed.
+    pub(super) fn valid_until(&self) -> Moment {
+        self.session.deadline().moment().min(self.latest_end())
     }
 
     /// True if the lease is valid now, by this machine's clock. See [`Validity`] for paused virtual machines.
@@ -241,6 +246,22 @@ impl Validity {
         }
     }
 
+    /// Completes when a deadline moves or is ended after this call (not the first poll), or the lease is revoked. It does
+    /// not notice that time passes.
+    pub(super) fn changed(&self, revocation: Revocation) -> impl Future<Output = ()> {
+        let own = self.claim.deadline().changed();
+        let session = self.session.deadline().changed();
+        async move {
+            let deadlines = async {
+                select(pin!(own), pin!(session)).await;
+            };
+            match revocation {
+                Revocation::IsLoss => _ = select(pin!(deadlines), pin!(self.lifecycle.reached(Phase::Revoked))).await,
+                Revocation::IsIgnored => deadlines.await,
+            }
+        }
+    }
+
     /// Waits until the deadline is extended beyond its value at the time of this call (not of the first
     /// poll). Useful for forwarding the deadline to another process.
     ///
@@ -290,7 +311,8 @@ impl Validity {
         let work = Box::pin(work);
         async move {
             let mut work = work;
-            run_while(|| self.loss(), self.lost(), work.as_mut(), self.work_span(), self.scope()).await
+            let loss = || self.loss();
+            run_while(loss, loss, self.lost(), work.as_mut(), self.work_span(), self.scope()).await
         }
     }
 
@@ -315,9 +337,14 @@ impl Validity {
     }
 }
 
-/// Runs `work` inside `span` and `scope` until `lost` completes. `loss` returns the reason if the lease is already lost.
+/// Runs `work` inside `span` and `scope` until `lost` completes.
+///
+/// After a pause of the process its timers fire late, so the clock is read before each step and after the last one.
+/// The two closures return the reason if the lease is already lost then. `loss_before_step` may leave that to a `lost`
+/// that reads the clock in every poll.
 pub(super) async fn run_while<F: Future>(
-    loss: impl Fn() -> Option<LossReason>,
+    loss_before_step: impl Fn() -> Option<LossReason>,
+    loss_at_end: impl Fn() -> Option<LossReason>,
     lost: impl Future<Output = LossReason>,
     work: Pin<&mut F>,
     span: Span,
@@ -326,15 +353,14 @@ pub(super) async fn run_while<F: Future>(
     let mut lost = pin!(lost);
     let mut work = pin!(observe::in_span(&span, work));
     let ended = poll_fn(|context| {
-        // Checked before and after each step: after a pause of the process its timers fire late.
-        if let Some(reason) = loss() {
+        if let Some(reason) = loss_before_step() {
             return Poll::Ready(Err(reason));
         }
         if let Poll::Ready(reason) = lost.as_mut().poll(context) {
             return Poll::Ready(Err(reason));
         }
         let Poll::Ready(output) = scope.enter(|| work.as_mut().poll(context)) else { return Poll::Pending };
-        match loss() {
+        match loss_at_end() {
             Some(reason) => Poll::Ready(Err(reason)),
             None => Poll::Ready(Ok(output)),
         }

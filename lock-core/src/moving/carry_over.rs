@@ -11,7 +11,6 @@ use super::Moving;
 use super::report::{CarryOverReport, Outcome};
 use super::sides::Side;
 use super::weaker;
-use crate::contract::LockStore as _;
 use crate::contract::listing::listing_step;
 use crate::erased;
 use crate::jobs::overflow_name::OverflowName;
@@ -128,6 +127,7 @@ impl<G: Guard> Locks<G> {
     /// What was copied stays, and another call copies the rest. A name whose hold was being copied may stay blocked
     /// in the new store for 30 seconds.
     pub async fn carry_over(&self, options: CarryOver) -> Result<CarryOverReport> {
+        self.engine().connected().await?;
         let moving = self.moving().and_then(|store| store.downcast_ref::<Moving>());
         let Some(moving) = moving else {
             return Err(Error::invalid_config("there is no old store to carry over; set --move-from or move-from"));
@@ -244,19 +244,11 @@ impl<'m> Pass<'m> {
         }
     }
 
-    /// How many names are visited at once. More than a store admits would spend their time waiting for each other.
-    fn concurrent_names(&self) -> usize {
-        match self.moving.hints().max_concurrent_run_calls {
-            Some(limit) => limit.get().min(MAX_CONCURRENT_NAMES),
-            None => MAX_CONCURRENT_NAMES,
-        }
-    }
-
     /// Lists the waiters for these names in the store that is dropped.
     async fn waiters(&self, held: &[(LockName, Vec<HeldBy>)], space: Space) -> Vec<(LockName, HeldBy)> {
         let source = &self.moving.stores[self.from];
         let mut waiters = Vec::new();
-        for held in held.chunks(self.concurrent_names()) {
+        for held in held.chunks(MAX_CONCURRENT_NAMES) {
             let reads: Vec<_> = held
                 .iter()
                 .map(|(name, _)| listing_step(self.moving.call_timeout, source.waiters(name, space)))
@@ -270,7 +262,7 @@ impl<'m> Pass<'m> {
     }
 
     async fn visit_all(&self, subject: Subject, names: Vec<LockName>, report: &mut CarryOverReport) -> Result<()> {
-        for names in names.chunks(self.concurrent_names()) {
+        for names in names.chunks(MAX_CONCURRENT_NAMES) {
             let visits: Vec<_> = names.iter().map(|name| self.visit(subject, name)).collect();
             let outcomes = erased::join_all(visits).await;
             for (name, outcome) in names.iter().zip(outcomes) {

@@ -6,12 +6,15 @@
 use std::collections::HashMap;
 
 use futures_util::future::join;
+use tracing::instrument::WithSubscriber as _;
 
 use super::Moving;
 use super::parts::LeaseSpan;
 use super::sides::{Side, Sides};
 use crate::contract::{Claim, Renewal, RenewalBatch, RenewalOutcome, Session};
+use crate::engine::catch_panic;
 use crate::types::{LossReason, Result};
+use crate::{erased, runtime};
 
 /// One batch for each store. Dropping it answers the entries whose result is known, even if a store hangs.
 struct Round<'b> {
@@ -79,6 +82,33 @@ impl Moving {
         // An error leaves the entry unanswered.
         let _ = self.stores[side].renew(&batch).await;
         part.state(&batch)
+    }
+
+    /// Renews the session of a part in the background. The engine does not know that session, so requests keep it alive.
+    ///
+    /// A request must not wait for this. On ZooKeeper it takes a tick, during which a free lock would be held in only
+    /// one store.
+    pub(super) fn start_renewal_if_due(&self, side: Side, session: Session) {
+        let Ok(runtime) = runtime::for_engine() else { return };
+        let now = self.clock.now();
+        let mut schedule = session.schedule();
+        if schedule.due(session.ttl(), session.deadline().moment()) > now {
+            return;
+        }
+        // Noted under the same lock, so that simultaneous requests start only one renewal.
+        schedule.request_sent(now);
+        drop(schedule);
+
+        let store = self.stores[side].clone();
+        let batch = RenewalBatch::of_sessions(&self.clock, [session.clone()]);
+        let limit = self.call_timeout;
+        let renewal = async move {
+            // After a failure the session keeps its deadline, and a later request tries again.
+            let _ = tokio::time::timeout(limit, catch_panic("a renewal", store.renew(&batch))).await;
+            let is_answered = batch.iter().all(|entry| entry.outcome().is_some());
+            session.schedule().request_ended(is_answered, None);
+        };
+        erased::spawn(&runtime, Box::pin(renewal.with_current_subscriber()));
     }
 
     fn round<'b>(&self, batch: &'b RenewalBatch) -> Round<'b> {

@@ -21,7 +21,7 @@ use super::lease::Grant;
 use super::parts::{InFlight, LeaseSpan, Part, Refusal};
 use super::renewal::PartState;
 use super::sides::Side;
-use crate::contract::{Attempt, Claim, Contention, RenewalBatch, Session};
+use crate::contract::{Attempt, Claim, Contention};
 use crate::sync::locked;
 use crate::types::{Effect, Error, ErrorKind, Moment, Result, WaitStyle};
 
@@ -184,25 +184,15 @@ impl Moving {
             Attempt::Held(held) => held.session.clone(),
         };
         parts.lock(side).session.clone_from(&session);
-        if let Some(session) = session {
-            self.renew_if_due(side, session).await;
-        }
-        // Checked after the renewal, which may have revealed the loss.
+        // The session's deadline is read before the check. A renewal that extends it has then also reported any loss.
+        let answer = Answer::new(attempt, sent);
         if part.deadline().is_over() {
             return Err(retire_lost(claim));
         }
-        Ok(Answer::new(attempt, sent))
-    }
-
-    /// Renews the session of a part. The engine does not know that session, so a waiter's requests keep it alive.
-    async fn renew_if_due(&self, side: Side, session: Session) {
-        let due = session.schedule().due(session.ttl(), session.deadline().moment());
-        if due > self.clock.now() {
-            return;
+        if let Some(session) = session {
+            self.start_renewal_if_due(side, session);
         }
-        let batch = RenewalBatch::of_sessions(&self.clock, [session]);
-        // After a failure the session keeps its deadline, and the next request tries again.
-        let _ = self.stores[side].renew(&batch).await;
+        Ok(answer)
     }
 
     /// Returns true if the holder of the new store waits for this claim's old lease, because it moves in the opposite

@@ -16,7 +16,7 @@ use crate::contract::LockStore;
 use crate::locks::settings::{Settings, settings_methods};
 use crate::locks::{FencedGuard, Guard, LockGuard, Locks};
 use crate::runtime;
-use crate::types::{Guarantees, Result};
+use crate::types::{Error, Guarantees, Result};
 
 /// A builder for a store connection. Configure it, then `.await` it.
 ///
@@ -51,6 +51,7 @@ pub struct Connect<G: Guard = LockGuard> {
     least: Vec<Guarantees>,
     existing: bool,
     is_command: bool,
+    may_defer: bool,
     guard: PhantomData<fn() -> G>,
 }
 
@@ -65,6 +66,7 @@ impl Connect {
             least,
             existing: false,
             is_command: false,
+            may_defer: false,
             guard: PhantomData,
         }
     }
@@ -72,9 +74,46 @@ impl Connect {
     /// Makes the guards carry fencing tokens, and rejects a store that cannot keep them in order. Use it
     /// when two concurrent holders would be a bug.
     pub fn for_correctness(self) -> Connect<FencedGuard> {
-        let Connect { registry, url, old_store, settings, least, existing, is_command, .. } = self;
-        Connect { registry, url, old_store, settings, least, existing, is_command, guard: PhantomData }
+        let Connect { registry, mut url, old_store, settings, least, existing, is_command, may_defer, .. } = self;
+        if may_defer {
+            url = Err(deferred_correctness());
+        }
+        Connect { registry, url, old_store, settings, least, existing, is_command, may_defer, guard: PhantomData }
     }
+
+    /// Returns a handle even if the store is unavailable, so that a service can start during an outage.
+    ///
+    /// The usual attempt is made first, and only a [retryable](Error::is_retryable) failure is deferred. The handle then
+    /// connects in the background, or at its next call. Until then, calls fail or wait as in any outage, and
+    /// [`Locks::guarantees`] promises nothing. If the store turns out to refuse the login, or to lack a
+    /// [required](Connect::require) guarantee, each call fails with that error.
+    ///
+    /// A mistyped host looks like an outage. It shows only in the log, and in the errors of calls.
+    ///
+    /// ```
+    /// # mod leasehold {
+    /// #     pub use lock_core::*;
+    /// #     pub fn connect(url: &str) -> Connect { Registry::new().connect(url) }
+    /// # }
+    /// async fn open_cache_locks() -> leasehold::Result<leasehold::Locks> {
+    ///     leasehold::connect("redis://10.0.0.1").defer_if_unavailable().await
+    /// }
+    /// ```
+    ///
+    /// Together with [`for_correctness`](Connect::for_correctness), which must see the server, connecting fails with
+    /// [`InvalidConfig`](crate::ErrorKind::InvalidConfig).
+    pub fn defer_if_unavailable(mut self) -> Self {
+        self.may_defer = true;
+        self
+    }
+}
+
+/// The error for a handle that is meant both for correctness and to start without its store.
+pub(super) fn deferred_correctness() -> Error {
+    Error::invalid_config(
+        "locks for correctness must see their server when they connect; remove defer_if_unavailable, or the \
+         profile's defer-if-unavailable",
+    )
 }
 
 impl<G: Guard> Connect<G> {
@@ -132,9 +171,13 @@ impl<G: Guard> Connect<G> {
 
     /// Opens the store, and returns it with the settings for its handle.
     pub(crate) fn open_store(self) -> BoxFuture<'static, Result<(Arc<dyn LockStore>, Settings)>> {
+        self.into_request().open()
+    }
+
+    fn into_request(self) -> ConnectRequest {
         let Connect { registry, url, old_store, settings, mut least, existing, is_command, .. } = self;
         least.insert(0, G::LEAST);
-        ConnectRequest { registry, url, old_store, settings, least, existing, is_command }.open()
+        ConnectRequest { registry, url, old_store, settings, least, existing, is_command }
     }
 }
 
@@ -156,6 +199,11 @@ impl<G: Guard> IntoFuture for Connect<G> {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(runtime::on_any_runtime(async move {
+            // The command has `--wait` instead, and needs the store's guarantees from the start.
+            if self.may_defer && !self.is_command {
+                let (slot, settings) = self.into_request().open_or_defer().await?;
+                return Ok(Locks::of_slot(slot, settings));
+            }
             let (store, settings) = self.open_store().await?;
             Ok(Locks::of(store, settings))
         }))

@@ -246,7 +246,10 @@ impl MemberSet {
         let mut exclusions = gathered.exclusions;
         if reachable.len() < self.majority {
             let failed: Vec<_> = exclusions.iter().flatten().cloned().collect();
-            self.report(exclusions);
+            // While opening, the error names these members. A deferred handle would repeat their warnings at each attempt.
+            if self.guarantees.get().is_some() {
+                self.report(exclusions);
+            }
             return Err(too_few(reachable.len(), self.len(), &failed, Effect::None));
         }
         let reachable = self.admit(reachable, &mut exclusions)?;

@@ -1,4 +1,6 @@
 //! Exponential backoff.
+//!
+//! `backon` would save only a few lines, and its jitter would change the pace of every retry.
 
 use std::time::Duration;
 

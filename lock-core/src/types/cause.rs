@@ -39,8 +39,6 @@ pub enum Cause {
     ConnectionLost,
     /// The server requires a login, and got none.
     LoginRequired,
-    /// The server got a login, but has authentication turned off.
-    LoginDisabled,
     /// The server does not know the access token, perhaps because it is new.
     UnknownToken,
     /// The node to which a session would belong is not registered.

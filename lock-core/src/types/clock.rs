@@ -115,6 +115,15 @@ impl Clock {
         Moment(awake.saturating_add(suspended))
     }
 
+    /// True if both clocks always show the same moment.
+    pub(crate) fn has_time_of(&self, other: &Clock) -> bool {
+        match (&self.suspended, &other.suspended) {
+            (Suspended::Machine, Suspended::Machine) => true,
+            (Suspended::Test(own), Suspended::Test(other)) => Arc::ptr_eq(own, other),
+            _ => false,
+        }
+    }
+
     /// Returns the margin for this TTL: how long before its expiry in the store a lease is treated as lost.
     pub fn margin(&self, ttl: Duration) -> Duration {
         self.margin.unwrap_or(ttl / 100 + Duration::from_millis(2))

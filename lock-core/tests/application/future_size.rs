@@ -38,6 +38,10 @@ async fn sizes<const N: usize>() -> Vec<(&'static str, usize)> {
         locks.any_of(["a"]).run(async |_| work::<N>().await),
         election.lead("me", |_| work::<N>()),
         election.lead_owned("me", |_| work::<N>()),
+        election.repeat("me", async |_| {
+            work::<N>().await;
+            Ok::<_, Error>(())
+        }),
         election.lead_with("me", async |_| work::<N>().await),
         guard.while_held(work::<N>()),
         several.while_held(work::<N>()),

@@ -2,6 +2,7 @@
 
 mod call_forms;
 mod completion;
+mod deferred;
 mod future_size;
 mod leaders;
 mod losses;

@@ -2,7 +2,8 @@
 
 use std::thread;
 
-use lock_core::{ErrorKind, Space};
+use lock_core::blocking::Cancellation;
+use lock_core::{BreakMode, ErrorKind, Space};
 
 use crate::blocking::{RENEWED_TTL, TTL, locks};
 
@@ -61,4 +62,30 @@ fn observed_leader_reruns_its_work_after_a_loss() {
         terms
     });
     assert_eq!(done.unwrap(), 2);
+}
+
+#[test]
+fn repeating_leader_outlasts_an_error_until_it_is_cancelled() {
+    let stop = Cancellation::new();
+    let mut terms = 0;
+    let repeated = locks().election("a").cancelled_by(&stop).repeat("me", |_| {
+        terms += 1;
+        if terms == 2 {
+            stop.cancel();
+        }
+        Err("the database is down")
+    });
+    repeated.unwrap();
+    assert_eq!(terms, 2);
+}
+
+#[test]
+fn leader_reports_a_loss_that_only_its_resignation_shows() {
+    let locks = locks();
+    let ended = locks.election("a").ttl(60 * TTL).lead("me", |_| {
+        let seen = locks.inspect("a").unwrap().remove(0);
+        locks.break_lock("a", &seen, BreakMode::Now).unwrap();
+    });
+    let error = ended.unwrap_err();
+    assert_eq!((error.kind(), error.work_finished()), (ErrorKind::Lost, true));
 }

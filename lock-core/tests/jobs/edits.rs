@@ -186,3 +186,24 @@ async fn two_loops_on_a_new_store_catch_up_nothing() {
         assert!(repeat_for(1, job(&store, text).catch_up()).await.is_empty(), "{text}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn undone_edit_repeats_no_run_that_was_caught_up() {
+    let store = store_with_a_run().await;
+    sleep(25 * MINUTE).await;
+    assert_eq!(repeat_for(1, job(&store, "50 * * * *").catch_up()).await, ["03:50"]);
+    assert!(repeat_for(1, hourly(&store).catch_up()).await.is_empty());
+    assert_eq!(repeat_for(70, hourly(&store).catch_up()).await, ["05:00"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn line_that_only_runs_by_hand_is_not_edited() {
+    let store = TestStore::new();
+    for day in 1..=3 {
+        if day > 1 {
+            assert_eq!(cron(&store, &[line(THREE, day..=day)]).await, format!("{day}@03"));
+        }
+        let planned = midnight(day) + 4 * HOUR;
+        succeed(job(&store.clone().at_time(planned + SECOND), FOUR).at(planned)).await;
+    }
+}

@@ -46,8 +46,6 @@ mod schedules;
 #[cfg(feature = "test-util")]
 mod sequences;
 #[cfg(feature = "test-util")]
-mod serial_store;
-#[cfg(feature = "test-util")]
 mod simulated_year;
 #[cfg(feature = "test-util")]
 mod steering;

@@ -119,3 +119,33 @@ async fn period_without_a_zone_takes_that_of_its_job() {
         assert_eq!(health(&store).await.schedule.unwrap().time_zone().as_deref(), Some(zone));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn undeclared_change_of_zone_is_no_miss() {
+    for (zone, hours) in [("Asia/Dubai", 8), ("Europe/Berlin", 11)] {
+        let store = TestStore::new().at_time(midnight(1) + 6 * HOUR);
+        succeed(job_in(&store, SIX_HOURS, "UTC")).await;
+        sleep((hours - 6) * HOUR).await;
+        skip(job_in(&store, SIX_HOURS, zone)).await;
+        sleep(6 * HOUR - MINUTE).await;
+        assert!(health(&store).await.state.is_healthy(), "{zone}");
+        sleep(MINUTE).await;
+        succeed(job_in(&store, SIX_HOURS, zone)).await;
+        assert!(health(&store).await.problem_since(midnight(0)).is_none(), "{zone}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn hosts_that_stay_in_two_zones_hide_no_miss() {
+    let store = TestStore::new().at_time(midnight(1));
+    succeed(job_in(&store, SIX_HOURS, "UTC")).await;
+    sleep(18 * HOUR).await;
+    for _ in 0..16 {
+        succeed(job_in(&store, SIX_HOURS, "UTC")).await;
+        sleep(2 * HOUR).await;
+        skip(job_in(&store, SIX_HOURS, "Asia/Dubai")).await;
+        sleep(4 * HOUR).await;
+    }
+    succeed(job_in(&store, SIX_HOURS, "UTC")).await;
+    assert!(health(&store).await.problem_since(midnight(0)).is_some());
+}

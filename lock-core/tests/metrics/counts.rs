@@ -118,3 +118,37 @@ fn fence_refusals_are_counted() {
         assert_eq!(scraped.total("leasehold_fence_refusals_total"), 2.0);
     });
 }
+
+#[test]
+fn only_refusals_of_a_database_fence_are_counted() {
+    scraping(async |scraped| {
+        let name = LockName::new("a").unwrap();
+        for kind in [ErrorKind::Fenced, ErrorKind::Unavailable] {
+            kit::note_fence_result(&name, &Ok(()));
+            kit::note_fence_result(&name, &Err(Error::refused(kind, "no")));
+        }
+        assert_eq!(scraped.sum("leasehold_fence_refusals_total", ""), 1.0);
+    });
+}
+
+#[test]
+fn calls_of_a_store_that_has_not_connected_count_as_errors() {
+    struct Down;
+
+    #[async_trait]
+    impl Driver for Down {
+        fn kind(&self) -> StoreKind {
+            MemoryDriver.kind()
+        }
+
+        async fn open(&self, _: &StoreUrl, _: &Registry, _: &Clock) -> Result<Arc<dyn LockStore>> {
+            Err(Error::refused(ErrorKind::Unavailable, "the server is down"))
+        }
+    }
+
+    scraping(async |scraped| {
+        let locks = Registry::new().with(Down).connect("memory:").defer_if_unavailable().await.unwrap();
+        locks.lock("a").try_acquire().await.unwrap_err();
+        assert_eq!(scraped.sum("leasehold_store_call_seconds_count", "outcome=\"error\""), 1.0, "{}", scraped.text());
+    });
+}

@@ -66,11 +66,13 @@ async fn lease_on_an_aged_session_ends_with_that_session() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn grant_that_was_broken_before_its_session_was_renewed_is_refused() {
+async fn grant_that_was_broken_before_its_session_was_renewed_is_not_extended() {
     for Deployment { both, link, alone, .. } in on_each_side(with_sessions) {
         link.script(Call::Request, [Disturbance::DelayReply(4 * SECOND)]);
         let attempt = both.lock("job").ttl(10 * SECOND).try_acquire();
-        interrupted(attempt, break_now(&alone, "job")).await.unwrap_err();
+        let guard = interrupted(attempt, break_now(&alone, "job")).await.unwrap().unwrap();
+        assert!(guard.remaining() < 6 * SECOND, "{guard:?}");
+        assert!(timeout(SECOND, guard.lost()).await.is_ok(), "{guard:?}");
     }
 }
 

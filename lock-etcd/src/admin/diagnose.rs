@@ -17,8 +17,18 @@ use crate::error::Failure;
 use crate::protocol::{Context, realm};
 
 /// The finding codes that every diagnosis includes.
-pub(crate) const FINDING_CODES: &[&str] =
-    &["endpoint", "version", "database-size", "sync", "quorum", "alarms", "shortest-ttl", "guarantees", "realm"];
+pub(crate) const FINDING_CODES: &[&str] = &[
+    "endpoint",
+    "version",
+    "database-size",
+    "sync",
+    "quorum",
+    "alarms",
+    "shortest-ttl",
+    "guarantees",
+    "realm",
+    "access",
+];
 
 /// The time limit for cluster-wide calls, in member timeouts. It allows a failover after the loss of a leader, but is
 /// below the limit for one store call, so that per-endpoint findings survive an unresponsive cluster.
@@ -66,8 +76,21 @@ pub(crate) async fn findings(cx: &Context, promised: &Guarantees, durable: Optio
     }
     let now = ClusterFacts::new(voters, syncs);
     let guarantees = Finding::guarantees(promised, &now.guarantees());
-    findings.extend([now.quorum_finding(), alarms, shortest_ttl, guarantees, realm]);
+    findings.extend([now.quorum_finding(), alarms, shortest_ttl, guarantees, realm, access_finding(cx).await]);
     Ok(findings)
+}
+
+/// Reports a login that keeps locks from being renewed, or protects nothing.
+async fn access_finding(cx: &Context) -> Finding {
+    if let Err(error) = cx.client.check_leases_are_renewable() {
+        return Finding::error("access", error.to_string());
+    }
+    if cx.client.has_unchecked_login().await {
+        let text = "the store has a login, but authentication is off, so any client can change or delete locks; run \
+                    etcdctl auth enable";
+        return Finding::warning("access", text);
+    }
+    Finding::info("access", if cx.client.sends_login() { "the store logs in" } else { "the store sends no password" })
 }
 
 /// Reads each member's counters, where available.

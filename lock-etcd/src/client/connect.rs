@@ -2,6 +2,9 @@
 //!
 //! A login is etcd's most expensive call. So it is sent only after the member has answered on that connection, and it
 //! continues when its caller gives up.
+//!
+//! Operators give their clients a login before they turn authentication on. A connection then stays anonymous, and logs
+//! in when etcd first denies one of its calls.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -14,7 +17,7 @@ use lock_core::{CredentialsProvider, Error, ErrorKind, Result, Tls};
 use tokio::time::timeout;
 
 use crate::config::EtcdConfig;
-use crate::error::{Failure, classify, no_answer};
+use crate::error::{Failure, classify, is_authentication_off, no_answer};
 
 /// The maximum number of calls of one kind in flight: enough to saturate a server that is 40 ms away (3,200 calls a
 /// second). More would not be faster: etcd applies calls sequentially, and with more than 5,000 pending from all
@@ -46,6 +49,9 @@ pub(super) struct Dialer {
     /// Called for each login.
     credentials: Option<CredentialsProvider>,
     accepted: LastAccepted<Option<(String, String)>>,
+    /// New connections stay anonymous, because the login may be meant for another cluster. Cleared once etcd has asked
+    /// for it, and accepted it.
+    defers_login: AtomicBool,
     has_tls: bool,
     pub(super) response_timeout: Duration,
 }
@@ -54,6 +60,15 @@ pub(super) struct Dialer {
 pub(super) struct Dialed {
     etcd: Arc<Etcd>,
     options: Arc<ConnectOptions>,
+}
+
+/// What became of the store's login on one connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LoginUse {
+    /// etcd has accepted it, or the store has none.
+    Settled,
+    /// etcd has not asked for it yet.
+    Pending,
 }
 
 /// One connection to a member. The client reopens its socket when needed, on the runtime that created it.
@@ -65,6 +80,8 @@ pub(super) struct Connection {
     dialing: SingleFlight<Result<Arc<Etcd>, Failure>>,
     /// The latest call that ended got a reply.
     is_open: AtomicBool,
+    /// See [`LoginUse::Pending`].
+    has_pending_login: AtomicBool,
     /// The number of renewed logins.
     login_generation: AtomicU64,
     logging_in: SingleFlight<Result<(), Failure>>,
@@ -77,9 +94,20 @@ impl Dialer {
             login: config.login.clone(),
             credentials: config.credentials.clone(),
             accepted: LastAccepted::default(),
+            defers_login: AtomicBool::new(config.defers_login),
             has_tls: config.tls.is_some(),
             response_timeout: config.response_timeout,
         })
+    }
+
+    /// True if the store has a login, even a deferred one.
+    pub(super) fn has_login(&self) -> bool {
+        self.login.is_some() || self.credentials.is_some()
+    }
+
+    /// True if new connections log in.
+    pub(super) fn sends_login(&self) -> bool {
+        self.has_login() && !self.defers_login.load(Ordering::Relaxed)
     }
 
     /// The current user and password, if there are any.
@@ -96,14 +124,33 @@ impl Dialer {
     }
 
     /// Creates a client on the current runtime. Without a login or TLS, it connects only at its first call.
-    async fn dial(&self, endpoint: &str) -> Result<Dialed, Failure> {
-        let login = self.login().await?;
-        if login.is_none() && !self.has_tls {
-            return Dialed::new(endpoint, self.options.current().await).await;
+    async fn dial(&self, endpoint: &str) -> Result<(Dialed, LoginUse), Failure> {
+        if !self.sends_login() && !self.has_tls {
+            let dialed = Dialed::new(endpoint, self.options.current().await).await?;
+            return Ok((dialed, self.without_login()));
         }
+        let login = self.login().await?;
         let reached = self.reach(endpoint).await?;
-        self.log_in(&reached.etcd, login, "connecting", endpoint).await?;
-        Ok(reached)
+        let login_use = self.log_in_first(&reached.etcd, login, endpoint).await?;
+        Ok((reached, login_use))
+    }
+
+    /// The state of a new connection that has sent no login.
+    fn without_login(&self) -> LoginUse {
+        if self.has_login() { LoginUse::Pending } else { LoginUse::Settled }
+    }
+
+    /// Logs in on a new connection, unless the login is deferred.
+    async fn log_in_first(
+        &self,
+        etcd: &Etcd,
+        login: Option<(String, String)>,
+        endpoint: &str,
+    ) -> Result<LoginUse, Failure> {
+        if !self.sends_login() {
+            return Ok(self.without_login());
+        }
+        self.log_in(etcd, login, "connecting", endpoint).await
     }
 
     /// Connects without a login, and waits for a reply. It uses the current TLS files, or else those that worked last.
@@ -128,12 +175,13 @@ impl Dialer {
         login: Option<(String, String)>,
         action: &'a str,
         endpoint: &'a str,
-    ) -> BoxFuture<'a, Result<(), Failure>> {
+    ) -> BoxFuture<'a, Result<LoginUse, Failure>> {
         Box::pin(async move {
             let limit = self.step_timeout();
             let attempt = |login| async move {
                 match timeout(limit, authenticate(etcd, login)).await {
-                    Ok(Ok(())) => Ok(()),
+                    Ok(Ok(())) => Ok(LoginUse::Settled),
+                    Ok(Err(failure)) if is_authentication_off(&failure) => Ok(LoginUse::Pending),
                     Ok(Err(failure)) => Err(classify(action, endpoint, &failure)),
                     Err(_) => Err(no_answer(action, endpoint, limit)),
                 }
@@ -157,8 +205,9 @@ impl Dialer {
         Box::pin(async move {
             let Dialed { etcd, options } = reached;
             let login = self.login().await?;
-            self.log_in(&etcd, login, "connecting", endpoint).await?;
+            let login_use = self.log_in_first(&etcd, login, endpoint).await?;
             let connection = Connection { options: OnceLock::from(options), ..Connection::of(etcd) };
+            connection.set_login_use(login_use);
             connection.set_open(true);
             Ok(Arc::new(connection))
         })
@@ -202,11 +251,12 @@ impl Connection {
                 if let Some(etcd) = connection.etcd() {
                     return Ok(Ok(etcd.clone()));
                 }
-                let Dialed { etcd, options } = match dialer.dial(&endpoint).await {
+                let (Dialed { etcd, options }, login_use) = match dialer.dial(&endpoint).await {
                     Ok(dialed) => dialed,
                     Err(failure) => return Ok(Err(failure)),
                 };
                 connection.options.get_or_init(|| options);
+                connection.set_login_use(login_use);
                 // With TLS the member has replied. A closed connection with previous files would be replaced at once.
                 connection.set_open(dialer.has_tls);
                 Ok(Ok(connection.etcd.get_or_init(|| etcd).clone()))
@@ -234,12 +284,21 @@ impl Connection {
         Ok(pinged?)
     }
 
+    /// True if the store has a login that this connection does not use yet.
+    pub(super) fn has_pending_login(&self) -> bool {
+        self.has_pending_login.load(Ordering::Acquire)
+    }
+
+    fn set_login_use(&self, login_use: LoginUse) {
+        self.has_pending_login.store(login_use == LoginUse::Pending, Ordering::Release);
+    }
+
     /// The generation of the login that calls use now.
     pub(super) fn login_generation(&self) -> u64 {
         self.login_generation.load(Ordering::Acquire)
     }
 
-    /// Logs in again, unless another call has done so since `generation` was found to have expired.
+    /// Logs in again, unless another call has done so since a call of `generation` was denied.
     pub(super) async fn log_in_again(
         self: &Arc<Self>,
         dialer: &Arc<Dialer>,
@@ -262,10 +321,14 @@ impl Connection {
                 }
                 let login = dialer.login().await?;
                 let logged_in = dialer.log_in(&etcd, login, "logging in", &endpoint).await;
-                if logged_in.is_ok() {
+                if let Ok(login_use) = logged_in {
+                    if login_use == LoginUse::Settled {
+                        dialer.defers_login.store(false, Ordering::Relaxed);
+                    }
+                    connection.set_login_use(login_use);
                     connection.login_generation.fetch_add(1, Ordering::AcqRel);
                 }
-                Ok(logged_in)
+                Ok(logged_in.map(drop))
             }
         };
         self.logging_in.run(log_in).await?

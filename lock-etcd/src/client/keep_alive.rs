@@ -150,7 +150,8 @@ impl KeepAlives {
 
     async fn open_stream(&self, etcd: Arc<Etcd>, lease_id: i64) -> Result<Opened, etcd_client::Error> {
         if self.client.is_proxied() {
-            grpc_proxy::request_renewal(&etcd, lease_id, self.client.has_login).await?;
+            let may_have_login = self.client.is_borrowed || self.client.sends_login();
+            grpc_proxy::request_renewal(&etcd, lease_id, may_have_login).await?;
             return Ok(Opened::Unconfirmed);
         }
         let (keeper, replies) = match etcd.lease_client().keep_alive(lease_id).await {

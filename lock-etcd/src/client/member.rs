@@ -133,7 +133,7 @@ impl Member {
     }
 
     /// Returns the main connection. If it is broken, that of the heartbeats takes its place.
-    fn main(&self) -> Arc<Connection> {
+    pub(super) fn main(&self) -> Arc<Connection> {
         let mut main = locked(&self.main);
         if !main.is_open()
             && let Some(open) = self.for_heartbeats.take()

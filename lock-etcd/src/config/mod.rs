@@ -19,7 +19,7 @@ pub struct EtcdConfig {
     pub endpoints: Vec<String>,
     /// Prefix of every key; empty to share locks with other programs that use none.
     pub prefix: String,
-    /// User and password, if the cluster requires a login.
+    /// User and password. They may be set before the cluster's authentication is turned on.
     pub login: Option<(String, String)>,
     /// Supplies the credentials for each login, instead of `login`.
     pub credentials: Option<CredentialsProvider>,
@@ -35,6 +35,8 @@ pub struct EtcdConfig {
     pub(crate) is_connect_timeout_in_url: bool,
     /// True if connecting must not create the realm.
     pub(crate) must_exist: bool,
+    /// True if `login` must not be sent until etcd denies a call without it.
+    pub(crate) defers_login: bool,
 }
 
 const URL_KEYS: [&str; 3] = ["connect_timeout", "response_timeout", "durable"];
@@ -55,6 +57,7 @@ impl EtcdConfig {
             response_timeout: DEFAULT_TIMEOUT,
             connect_timeout: DEFAULT_TIMEOUT,
             must_exist: false,
+            defers_login: false,
             durable: None,
             is_connect_timeout_in_url: false,
         }

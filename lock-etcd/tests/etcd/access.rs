@@ -180,3 +180,26 @@ fn etcdctl_login_is_used_if_the_url_has_none() {
         assert!(error.contains(expected) && !error.contains("cret") && !error.contains("wr0ng"), "{error}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn etcdctl_login_is_used_once_authentication_is_enabled() {
+    // The variable is process-wide, so the test runs in a child.
+    if std::env::var_os("ETCDCTL_USER").is_none() {
+        let mut child = Command::new(std::env::current_exe().unwrap());
+        child.arg("access::etcdctl_login_is_used_once").env("ETCDCTL_USER", "app:s3cret");
+        let output = child.output().unwrap();
+        let report = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && report.contains("1 passed"), "{report}");
+        return;
+    }
+    let etcd = Etcd::start_with(1, &["--bcrypt-cost", "4"]);
+    let url = format!("etcd://{}/app?response_timeout=20s", etcd.endpoints()[0]);
+    let store = Registry::new().with(EtcdDriver).open(&url.parse().unwrap(), &Clock::system()).await.unwrap();
+    let findings = store.diagnose().await.unwrap();
+    let access = findings.iter().find(|finding| finding.code == "access").unwrap();
+    assert_eq!(access.severity, Severity::Warning, "{access}");
+    let guard = lock_core::Locks::builder_of(store).ttl(secs(120)).build().lock("job").acquire().await.unwrap();
+    etcd.require_login("app", "s3cret", "app/");
+    guard.renew().await.unwrap();
+    guard.release().await.unwrap();
+}

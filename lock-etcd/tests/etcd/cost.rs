@@ -98,6 +98,46 @@ async fn release_wakes_only_the_next_waiter_for_one_read() {
     assert!(spent.contains(&2), "a release and a read took {spent:?} transactions");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn next_candidate_leads_after_one_transaction() {
+    let etcd = Etcd::start(1);
+    let mut processes = Vec::new();
+    for _ in 0..3 {
+        processes.push(locks_on(&non_retrying_store(etcd.endpoints()).await, secs(60)));
+    }
+    let campaign = |process: usize| {
+        let election = processes[process].election("job");
+        tokio::spawn(async move { election.campaign("value").await })
+    };
+    let mut spent = Vec::new();
+    // On a busy machine, a candidate may also poll.
+    while spent.len() < 20 && !spent.contains(&2) {
+        let leader = processes[0].election("job").campaign("value").await.unwrap();
+        let quitter = campaign(1);
+        eventually("the first candidate to queue", async || equal(keys(&etcd, "job").len(), 2)).await;
+        let next = campaign(2);
+        eventually("the second candidate to queue", async || equal(keys(&etcd, "job").len(), 3)).await;
+        // Its predecessor's deletion wakes the last candidate, although the leader is still there.
+        let before = etcd.transactions();
+        quitter.abort();
+        eventually("the wasted attempt", async || etcd.transactions() >= before + 4).await;
+        let shown = processes[0].election("job").leader().await.unwrap().unwrap();
+        assert_eq!((shown.holder, shown.token.as_ref()), (Some(leader.holder()), leader.token_if_any()));
+        assert!(!next.is_finished(), "two candidates lead");
+
+        let before = etcd.transactions();
+        let earlier = leader.token_if_any().unwrap().clone();
+        leader.resign().await.unwrap();
+        let next = bounded("the next leader", next).await.unwrap().unwrap();
+        spent.push(etcd.transactions() - before);
+        let shown = processes[0].election("job").leader().await.unwrap().unwrap();
+        assert_eq!(shown.token.as_ref(), next.token_if_any());
+        assert!(shown.token.unwrap() > earlier);
+        next.resign().await.unwrap();
+    }
+    assert!(spent.contains(&2), "a resignation and the next election took {spent:?} transactions");
+}
+
 /// Requests a held lock, and returns the queued claim with what it waits on.
 async fn enqueue(store: &EtcdStore, name: &LockName) -> (Claim, Contention) {
     let claim = Claim::queueing(name.clone(), secs(60));

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 
-use etcd_client::{Client, ConnectOptions, GetOptions, LeaseKeepAliveStream, LeaseKeeper};
-use lock_core::{Clock, ErrorKind, Locks, LossReason};
+use etcd_client::{Client, GetOptions, LeaseKeepAliveStream, LeaseKeeper};
+use lock_core::{BreakMode, Clock, ErrorKind, Locks, LossReason, Severity};
 use lock_etcd::{EtcdConfig, EtcdStore};
 use lock_testkit::{Etcd, EtcdGrpcProxy, Proxy, Release, bounded, eventually};
 use tokio::time::timeout;
@@ -43,13 +43,22 @@ async fn occupy(proxy: &EtcdGrpcProxy, lease_id: i64) -> (LeaseKeeper, LeaseKeep
     eventually("an open stream", open).await
 }
 
+/// Returns locks on an application's client, whose login the store cannot see, and a client of the member.
+#[cfg(feature = "etcd-client")]
 async fn log_in(etcd: &Etcd, proxy: &EtcdGrpcProxy) -> (Locks, Client) {
     etcd.require_login("app", "s3cret", "app/");
-    let mut config = EtcdConfig::new([proxy.endpoint()]).prefix("app/");
+    let login = || Some(etcd_client::ConnectOptions::new().with_user("app", "s3cret"));
+    let client = Client::connect([proxy.endpoint()], login()).await.unwrap();
+    let config = EtcdConfig::default().prefix("app/");
+    let store = Arc::new(EtcdStore::from_client(client, config, &Clock::system()).await.unwrap());
+    (locks_on(&store, LONG_TTL), Client::connect(etcd.endpoints(), login()).await.unwrap())
+}
+
+async fn locks_with_login(endpoint: String) -> Locks {
+    let mut config = EtcdConfig::new([endpoint]).prefix("app/");
     config.login = Some(("app".to_owned(), "s3cret".to_owned()));
-    let store = Arc::new(EtcdStore::connect(config, &Clock::system()).await.unwrap());
-    let login = ConnectOptions::new().with_user("app", "s3cret");
-    (locks_on(&store, LONG_TTL), Client::connect(etcd.endpoints(), Some(login)).await.unwrap())
+    config.response_timeout = secs(20);
+    locks_on(&Arc::new(EtcdStore::connect(config, &Clock::system()).await.unwrap()), LONG_TTL)
 }
 
 /// The TTL is long enough that the proxy's own renewals, every third of it, are too rare for a call.
@@ -101,7 +110,9 @@ async fn leases_are_renewed_behind_a_proxy_that_looks_like_a_member() {
 async fn fixed_lease_has_its_whole_ttl_after_waiting_behind_a_proxy() {
     for args in [&[][..], &["--advertise-client-url="]] {
         let (proxy, name) = (shared_server().start_grpc_proxy(args), unique_name("fixed"));
-        start_timer(&proxy).await;
+        if !args.is_empty() {
+            start_timer(&proxy).await;
+        }
         let holder = locks(shared_server().endpoints(), secs(60)).await.lock(&name).acquire().await.unwrap();
         let (waits, mut is_waiting) = tokio::sync::mpsc::unbounded_channel();
         let lock = locks(vec![proxy.endpoint()], secs(60)).await.lock(&name).fixed();
@@ -132,7 +143,32 @@ async fn renewal_succeeds_while_the_proxy_withholds_its_reply() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn store_with_a_login_gets_no_lease_but_can_inspect_and_break() {
+    let etcd = Etcd::start_with(1, &["--bcrypt-cost", "4"]);
+    let proxy = etcd.start_grpc_proxy(&[]);
+    let early = locks_with_login(proxy.endpoint()).await;
+    assert_eq!(early.lock("job").acquire().await.unwrap_err().kind(), ErrorKind::InvalidConfig);
+
+    etcd.require_login("app", "s3cret", "app/");
+    let proxied = locks_with_login(proxy.endpoint()).await;
+    for lock in [proxied.lock("job"), proxied.lock("job").fixed()] {
+        let error = lock.acquire().await.unwrap_err();
+        assert!(error.kind() == ErrorKind::InvalidConfig && error.to_string().contains("connect directly"), "{error}");
+    }
+    let findings = proxied.diagnose().await.unwrap();
+    let access = findings.iter().find(|finding| finding.code == "access").unwrap();
+    assert!(access.severity == Severity::Error && access.text.contains("grpc-proxy"), "{access}");
+
+    let direct = locks_with_login(etcd.endpoints().remove(0)).await;
+    let guard = direct.lock("job").acquire().await.unwrap();
+    let seen = proxied.inspect("job").await.unwrap().remove(0);
+    assert_eq!(seen.holder, Some(guard.holder()));
+    assert!(proxied.break_lock("job", &seen, BreakMode::Revoke).await.unwrap().is_some());
+}
+
 /// A login may keep the proxy from renewing, and a new lease would hide that.
+#[cfg(feature = "etcd-client")]
 #[tokio::test(flavor = "multi_thread")]
 async fn renewal_with_a_login_needs_the_reply() {
     let etcd = Etcd::start_with(1, &["--bcrypt-cost", "4"]);
@@ -147,7 +183,7 @@ async fn renewal_with_a_login_needs_the_reply() {
     eventually("a renewal after the other stream has closed", async || guard.renew().await).await;
 }
 
-/// `doctor` relies on this to report such a deployment.
+#[cfg(feature = "etcd-client")]
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "full tier"]
 async fn new_lease_is_not_reported_as_renewed_by_a_proxy_that_lacks_the_login() {

@@ -6,10 +6,10 @@ use std::time::Duration;
 use etcd_client::{Client, ConnectOptions};
 use futures_util::future::join_all;
 use lock_conformance::{Rotation, survive_rotation};
-use lock_core::{Clock, ErrorKind, Locks, Registry, Space};
+use lock_core::{Clock, ErrorKind, Locks, Registry, Severity, Space};
 use lock_etcd::EtcdDriver;
 use lock_testkit::fixture::openssl;
-use lock_testkit::{Etcd, Process, Proxy, Server as _, bounded, eventually};
+use lock_testkit::{Etcd, Process, Proxy, Release, Server as _, bounded, eventually};
 
 use crate::fixture::{ctl, secs, start_waiting};
 
@@ -53,6 +53,38 @@ async fn read_only_user_sees_the_waiters_and_gets_no_lock() {
         assert_eq!(outcome.unwrap_err().kind(), ErrorKind::Denied);
     }
     assert_eq!(ours.list_all().await.unwrap().locks.len(), 1);
+}
+
+async fn survive_enabling(etcd: Etcd) {
+    let (ours, theirs) = (open(&etcd, secs(60)).await, open(&etcd, secs(60)).await);
+    let access = async || {
+        let findings = ours.diagnose().await.unwrap();
+        findings.into_iter().find(|finding| finding.code == "access").map(|finding| finding.severity)
+    };
+    eventually("the warning", async || access().await == Some(Severity::Warning)).await;
+    let held = ours.lock("held").acquire().await.unwrap();
+    let fixed = ours.lock("fixed").fixed().acquire().await.unwrap();
+    held.renew().await.unwrap();
+    let waiter = start_waiting(&theirs, "held").await;
+
+    enable(&etcd);
+    held.renew().await.unwrap();
+    fixed.renew().await.unwrap();
+    ours.lock("job").acquire().await.unwrap().release().await.unwrap();
+    assert_eq!(access().await, Some(Severity::Info));
+    held.release().await.unwrap();
+    bounded("the waiter's grant", waiter).await.unwrap().unwrap().release().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn enabling_authentication_loses_no_lock() {
+    survive_enabling(Etcd::start_with(1, &["--bcrypt-cost", "4"])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
+async fn enabling_authentication_loses_no_lock_on_a_current_server() {
+    survive_enabling(Release::Etcd37.select(|| Etcd::start_with(1, &["--bcrypt-cost", "4"]))).await;
 }
 
 async fn survive(mut etcd: Etcd, restart: bool) {

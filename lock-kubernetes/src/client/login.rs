@@ -2,7 +2,7 @@
 //!
 //! `kube` would run a plugin three times per client, never renew its certificate, and quote its output in errors.
 
-use std::fs;
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -12,9 +12,11 @@ use base64::prelude::BASE64_STANDARD;
 use http::HeaderValue;
 use kube_client::Config;
 use kube_client::config::{AuthInfo, ExecConfig, ExecInteractiveMode};
-use lock_core::kit::{CredentialHelper, Renewal};
+use lock_core::kit::{CredentialHelper, Renewal, read_text};
 use lock_core::{Error, ErrorKind, Result};
 use serde_json::{Value, json};
+
+const MAX_FILE_BYTES: u64 = 1024 * 1024;
 
 /// What a request needs in order to be accepted.
 #[derive(Clone)]
@@ -91,7 +93,7 @@ pub(super) async fn log_in(mut cluster: Config, is_first: bool, timeout: Duratio
 /// Makes a renewed certificate at the same path count as another identity. An unreadable file is left to `kube`.
 fn embed_certificate_files(user: &mut AuthInfo) {
     let encoded = |path: &Option<String>| -> Option<String> {
-        let contents = fs::read(path.as_ref()?).ok()?;
+        let contents = read_text(Path::new(path.as_ref()?), MAX_FILE_BYTES).ok()?;
         Some(BASE64_STANDARD.encode(contents))
     };
     if user.client_certificate_data.is_none() {
@@ -109,7 +111,7 @@ fn read_token(path: &str) -> Result<HeaderValue> {
             format!("cannot use the token file of the kubeconfig or the pod ({why}); check the file"),
         )
     };
-    let token = fs::read_to_string(path).map_err(|error| refused(error.to_string()))?;
+    let token = read_text(Path::new(path), MAX_FILE_BYTES).map_err(|error| refused(error.to_string()))?;
     bearer(&token).ok_or_else(|| refused("it does not hold one token".to_owned()))
 }
 
@@ -149,4 +151,24 @@ fn bearer(token: &str) -> Option<HeaderValue> {
     let mut value = HeaderValue::try_from(format!("Bearer {token}")).ok()?;
     value.set_sensitive(true);
     Some(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn token_and_certificate_files_may_come_from_windows() {
+        let folder = lock_testkit::new_folder();
+        let file = folder.path().join("secret");
+        let path = file.to_str().unwrap();
+        for bytes in [&b"ab\r\n"[..], b"\xef\xbb\xbfab\r\n", b"\xff\xfea\0b\0\r\0\n\0"] {
+            std::fs::write(path, bytes).unwrap();
+            assert_eq!(read_token(path).unwrap(), "Bearer ab", "{bytes:?}");
+
+            let mut user = AuthInfo { client_certificate: Some(path.to_owned()), ..AuthInfo::default() };
+            embed_certificate_files(&mut user);
+            assert_eq!(user.client_certificate_data, Some(BASE64_STANDARD.encode("ab\r\n")), "{bytes:?}");
+        }
+    }
 }

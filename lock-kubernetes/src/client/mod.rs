@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use self::transport::Body;
 pub(crate) use self::transport::Transport;
 use crate::error;
-use crate::layout::Lease;
+use crate::layout::{LABEL, Lease};
 
 pub(crate) struct Client {
     pub(crate) transport: Transport,
@@ -107,11 +107,33 @@ impl Client {
         }
     }
 
-    /// Returns one page of the Leases that have this label, and the server's time.
-    pub(crate) async fn list(&self, label: &str, token: Option<&str>) -> Result<(LeaseList, Option<SystemTime>)> {
-        let path = format!("{}?labelSelector={label}&limit=500&continue={}", self.leases, token.unwrap_or_default());
-        let reply = self.call(Method::GET, &path, Value::Null).await?;
+    /// Returns one page of leasehold's Leases, and the server's time. All pages show the same snapshot.
+    pub(crate) async fn list(&self, limit: usize, token: Option<&str>) -> Result<(LeaseList, Option<SystemTime>)> {
+        let reply = self.list_reply(limit, token).await?;
         Ok((self.parse(&reply, "list")?, reply.date))
+    }
+
+    /// Like [`list`](Client::list), but continues in the current state if the token's snapshot has expired, which takes
+    /// only minutes.
+    pub(crate) async fn resume_list(
+        &self,
+        limit: usize,
+        token: Option<&str>,
+    ) -> Result<(LeaseList, Option<SystemTime>)> {
+        let reply = self.list_reply(limit, token).await?;
+        // The refusal has a new token for the same position.
+        if reply.status == StatusCode::GONE
+            && let Ok(refusal) = serde_json::from_slice::<LeaseList>(&reply.body)
+        {
+            return self.list(limit, refusal.continue_token().as_deref()).await;
+        }
+        Ok((self.parse(&reply, "list")?, reply.date))
+    }
+
+    async fn list_reply(&self, limit: usize, token: Option<&str>) -> Result<Reply> {
+        let path =
+            format!("{}?labelSelector={LABEL}&limit={limit}&continue={}", self.leases, token.unwrap_or_default());
+        self.call(Method::GET, &path, Value::Null).await
     }
 
     /// Waits until a Lease no longer has this version.

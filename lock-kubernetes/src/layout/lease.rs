@@ -36,6 +36,20 @@ pub(crate) struct Metadata {
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Change {
     pub(crate) time: Option<Time>,
+    /// The fields that this client was the last to change, as a tree whose keys have the prefix `f:`.
+    #[serde(default, rename = "fieldsV1")]
+    fields: Value,
+}
+
+impl Change {
+    pub(crate) fn has_annotation(&self, name: &str) -> bool {
+        self.fields["f:metadata"]["f:annotations"].get(format!("f:{name}")).is_some()
+    }
+
+    pub(crate) fn has_spec_field(&self) -> bool {
+        let Some(spec) = self.fields["f:spec"].as_object() else { return false };
+        spec.keys().any(|key| key.starts_with("f:"))
+    }
 }
 
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]

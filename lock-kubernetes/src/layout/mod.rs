@@ -47,6 +47,15 @@ fn rival(lease: &Lease, spec: &LeaseSpec, holder: &str) -> Rival {
     Rival { name: holder.to_owned(), beat: beat.finish(), ttl, ends }
 }
 
+/// Returns true if another client has changed `spec` since leasehold last did.
+///
+/// A released Lease looks the same whoever released it, but the server notes who last changed each field. leasehold is
+/// recognised by its annotation, because an application's client or a proxy can change the name under which it writes.
+pub(crate) fn is_last_written_by_other(lease: &Lease) -> bool {
+    let mut changes = lease.metadata.managed_fields.iter().flatten();
+    changes.any(|change| change.has_spec_field() && !change.has_annotation(RECORD))
+}
+
 /// Returns the Lease to write. It keeps the metadata of other clients.
 pub(crate) fn encode(name: &str, before: Option<&Lease>, update: &Update) -> Lease {
     let mut lease = before.cloned().unwrap_or_default();

@@ -14,6 +14,7 @@ use crate::error;
 use crate::layout::statement::Step;
 
 /// The outcome of a step that the server answered.
+#[derive(Clone)]
 pub(crate) enum Outcome {
     Done(Reply),
     /// Another session kept a row or table locked for too long: nothing was changed.
@@ -27,6 +28,15 @@ impl Outcome {
             Outcome::Done(reply) => Ok(reply),
             Outcome::RowLocked(error) => Err(error),
         }
+    }
+}
+
+/// Returns true if a step changed nothing, for a reason that may concern only one of the claims in it.
+pub(crate) fn may_succeed_in_parts(outcome: &Result<Outcome>) -> bool {
+    match outcome {
+        Ok(Outcome::Done(_)) => false,
+        Ok(Outcome::RowLocked(_)) => true,
+        Err(error) => !error.is_retryable() && !error.may_have_taken_effect(),
     }
 }
 
@@ -133,7 +143,11 @@ async fn send_once(
     let (answered, is_unconfirmed) = replies.split(steps);
     let next = steps.get(answered.len());
     for (results, step) in answered.into_iter().zip(steps) {
-        outcomes.push(Ok(Outcome::Done(Reply { results, server: server.clone(), action: step.action })));
+        outcomes.push(Ok(Outcome::Done(Reply {
+            results: results.into(),
+            server: server.clone(),
+            action: step.action,
+        })));
     }
     let Some(step) = next else {
         if matches!(ended, Ok(Ok(()))) {

@@ -6,6 +6,7 @@ pub(crate) mod connect;
 pub(crate) mod connection;
 pub(crate) mod failover;
 pub(crate) mod login;
+mod merge;
 pub(crate) mod pool;
 pub(crate) mod reply;
 mod socket;
@@ -27,7 +28,8 @@ use crate::config::MySqlConfig;
 use crate::error;
 use crate::layout::statement::{Statement, Step};
 
-/// The maximum number of steps in one message. Each commits separately, which can take milliseconds.
+/// The maximum number of steps in one message. Unless they merge, each commits separately, which can take
+/// milliseconds.
 const MAX_BATCH_STEPS: usize = 64;
 
 /// The connections to the primary, which all runtimes share. Renewals go ahead of all other steps.
@@ -157,10 +159,12 @@ impl BatchExecutor for Client {
 
     async fn execute(self: Arc<Self>, batch: Vec<PendingOp<Step, Outcome>>) {
         let Some((mut connection, batch)) = self.pool.acquire_for(batch).await else { return };
-        let steps: Vec<_> = batch.iter().map(|pending| &pending.op).collect();
-        let outcomes = send(&mut connection, &self.config, &steps).await;
-        for (pending, outcome) in batch.into_iter().zip(outcomes) {
-            pending.reply.send(outcome);
+        let mut groups = merge::group(batch);
+        while !groups.is_empty() {
+            let merged: Vec<_> = groups.iter().map(merge::step_of).collect();
+            let steps: Vec<&Step> = merged.iter().map(AsRef::as_ref).collect();
+            let outcomes = send(&mut connection, &self.config, &steps).await;
+            groups = merge::answer(groups, outcomes);
         }
     }
 }

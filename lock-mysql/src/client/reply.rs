@@ -8,7 +8,7 @@ use lock_sql::Response;
 use sqlx::mysql::{MySqlQueryResult, MySqlRow};
 
 use crate::error;
-use crate::layout::record::{bytes, number, text};
+use crate::layout::record::{holder, number, text};
 
 /// The reply to one statement.
 pub(crate) struct StatementResult {
@@ -25,9 +25,10 @@ impl StatementResult {
     }
 }
 
-/// The reply to a step: one result for each of its statements.
+/// The reply to a step: one result for each of its statements. The callers of a merged step share it.
+#[derive(Clone)]
 pub(crate) struct Reply {
-    pub(crate) results: Vec<StatementResult>,
+    pub(crate) results: Arc<[StatementResult]>,
     pub(crate) server: Arc<str>,
     pub(super) action: &'static str,
 }
@@ -44,10 +45,7 @@ impl Reply {
 
     /// The row name and holder of each row.
     pub(crate) fn leases(&self) -> HashSet<(String, Holder)> {
-        let lease = |row| {
-            let holder = u128::from_be_bytes(bytes(row, "holder")??.try_into().ok()?);
-            Some((text(row, "name")??.to_owned(), Holder::from_u128(holder)))
-        };
+        let lease = |row| Some((text(row, "name")??.to_owned(), holder(row)?));
         self.rows().filter_map(lease).collect()
     }
 

@@ -1,5 +1,6 @@
 //! [`FenceCondition::admit`]: the fence check for a `sqlx` transaction.
 
+use lock_core::kit::note_fence_result;
 use lock_core::{Error, Result, Sequencer};
 use sqlx::{AssertSqlSafe, MySql, Row as _, Transaction};
 
@@ -37,7 +38,13 @@ impl FenceCondition {
     /// The transaction may or may not be fenced. Roll it back, or call this again.
     pub async fn admit(&self, transaction: &mut Transaction<'_, MySql>, holder: impl Into<Sequencer>) -> Result<()> {
         let holder = holder.into();
-        lock_sql::require_one_store(&holder)?;
+        let admitted = self.lock_lease(transaction, &holder).await;
+        note_fence_result(holder.name(), &admitted);
+        admitted
+    }
+
+    async fn lock_lease(&self, transaction: &mut Transaction<'_, MySql>, holder: &Sequencer) -> Result<()> {
+        lock_sql::require_one_store(holder)?;
         let name = holder.name();
         let number = holder.token().number();
         let id = holder.holder().to_string();
@@ -68,6 +75,6 @@ impl FenceCondition {
                 ));
             }
         }
-        Err(lock_sql::fenced(&holder))
+        Err(lock_sql::fenced(holder))
     }
 }

@@ -21,6 +21,8 @@ const MARKER: &str = "left(concat(x'04', $1), 513)";
 
 const IS_EVICTED: &str = "exists (select 1 from {q} z where z.name = {marker} and z.holder = $2)";
 
+const IS_ANY_EVICTED: &str = "exists (select 1 from {q} z where z.name = {marker} and z.holder in ({holders}))";
+
 /// True if an entry, live or lapsed, is ahead of that of `$2`.
 const IS_BEHIND: &str = "exists (select 1 from {q} z where z.name = $1 and z.place < {place})";
 
@@ -88,12 +90,12 @@ const EVICT: &str = "start transaction;
 
 const PRUNE: &str = "delete from {q} where expires_at < timestampadd(microsecond, -$1, utc_timestamp(6))";
 
-/// Deletes the entry of a claim that was served, and the lapsed entries that it passed. The range is only locked if
-/// there are any, and the transaction waits for no lease afterwards.
+/// Deletes the entries of the claims that were served, and the lapsed entries that they passed. The range is only
+/// locked if there are any, and the transaction waits for no lease afterwards.
 const DEQUEUE: &str = "select coalesce(max(place), 0) into @place from {q}
-        where name = $1 and holder = $2 and (@granted or @whole or @shared);
+        where name = $1 and {is_served};
     select count(*) into @passed from {q} where name = $1 and place < @place and expires_at <= utc_timestamp(6);
-    delete from {q} where name = $1 and holder = $2 and @place > 0;
+    {delete_served} and @place > 0;
     delete from {q} where name = $1 and place < @place and expires_at <= utc_timestamp(6) and @passed > 0;";
 
 pub(crate) fn statements(logs_statements: bool) -> QueueStatements<Statement> {
@@ -111,6 +113,14 @@ pub(crate) fn statements(logs_statements: bool) -> QueueStatements<Statement> {
         waiters: make("listing waiters", WAITERS),
         prune: make("removing old rows", PRUNE),
     }
+}
+
+/// Returns the SQL that reads the `holder` and the limit, `most`, of the first live entries of the name `$1`.
+pub(crate) fn front() -> String {
+    format!(
+        "select holder, most from {{q}} where name = $1 and expires_at > utc_timestamp(6)
+         order by place, holder limit {MAX_AHEAD}"
+    )
 }
 
 fn expand(sql: &str) -> String {
@@ -135,7 +145,24 @@ pub(crate) fn admit(request: &str) -> String {
 
 /// Fills in the queue's part of a step that grants the lock `$1` to `$2`: `{read_queue}` may set `@reserved`.
 pub(crate) fn for_turn(sql: &str, turn: Turn) -> String {
+    let is_served = "holder = $2 and (@granted or @whole or @shared)";
+    with_queue(sql, turn, is_served, "delete from {q} where name = $1 and holder = $2")
+}
+
+/// The same for a step that grants shares to the first `@count` of its `{holders}`. It also fills in
+/// `{is_any_evicted}`.
+pub(crate) fn for_merged_turn(sql: &str, turn: Turn) -> String {
+    let is_any_evicted = if turn == Turn::Admitted { expand(IS_ANY_EVICTED) } else { "false".to_owned() };
+    let is_served = "holder in ({holders}) and field(holder, {holders}) <= @count and @granted";
+    // The join finds each entry by its key. A scan would wait for the entries of other transactions.
+    let delete_served = "delete {q} from ({numbered}) c
+        straight_join {q} force index (primary) on {q}.name = $1 and {q}.holder = c.holder where c.number <= @count";
+    with_queue(&sql.replace("{is_any_evicted}", &is_any_evicted), turn, is_served, delete_served)
+}
+
+fn with_queue(sql: &str, turn: Turn, is_served: &str, delete_served: &str) -> String {
+    let dequeue = DEQUEUE.replace("{is_served}", is_served).replace("{delete_served}", delete_served);
     let read = format!("select {} into @reserved;", is_reserved(turn));
     sql.replace("{read_queue}", if turn == Turn::Unqueued { "" } else { &read })
-        .replace("{dequeue}", if turn == Turn::Admitted { DEQUEUE } else { "" })
+        .replace("{dequeue}", if turn == Turn::Admitted { &dequeue } else { "" })
 }

@@ -44,12 +44,11 @@ impl Row {
     /// `None` if they are corrupt.
     pub(crate) fn read(row: &MySqlRow) -> Option<Option<Row>> {
         let Some(state) = text(row, "state")? else { return Some(None) };
-        let holder = <[u8; 16]>::try_from(bytes(row, "holder")??).ok()?;
         let micros = |column| Some(Duration::from_micros(u64::try_from(number::<i64>(row, column)?).unwrap_or(0)));
         Some(Some(Row {
             name: name_of_row(text(row, "name")??)?,
             state: State::parse(state),
-            holder: Holder::from_u128(u128::from_be_bytes(holder)),
+            holder: holder(row)?,
             token: number(row, "token")?,
             // An invalid description is ignored, and the lease is reported as a plain lock.
             description: bytes(row, "info")?.and_then(|info| serde_json::from_slice(info).ok()),
@@ -123,6 +122,12 @@ pub(crate) fn text<'r>(row: &'r MySqlRow, column: &str) -> Option<Option<&'r str
 /// The number in a column; `None` if there is none.
 pub(crate) fn number<T: FromStr>(row: &MySqlRow, column: &str) -> Option<T> {
     text(row, column)??.parse().ok()
+}
+
+/// The column `holder`; `None` if there is none.
+pub(crate) fn holder(row: &MySqlRow) -> Option<Holder> {
+    let bytes = bytes(row, "holder")??.try_into().ok()?;
+    Some(Holder::from_u128(u128::from_be_bytes(bytes)))
 }
 
 /// The row name and holder of this claim. One holder can have several names.

@@ -1,5 +1,6 @@
 //! [`Statement`]: the SQL of a step; [`Step`]: the same with its values.
 
+use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -27,6 +28,20 @@ pub(crate) struct Statement {
     /// It is a poll whose reply only prompts a request, so it needs no primary check.
     pub(crate) is_hint: bool,
     prepared: Option<Prepared>,
+    merge: Option<Arc<Merge>>,
+}
+
+/// How concurrent steps of one statement become one step, whose reply all their callers get.
+#[derive(Debug)]
+pub(crate) struct Merge {
+    /// The SQL of the merged step. Its parameters are those of the first step.
+    pub(crate) sql: String,
+    /// Returns true if the steps with these values may be merged.
+    pub(crate) can_merge: fn(&[Value], &[Value]) -> bool,
+    /// Completes the SQL with the values of all steps.
+    pub(crate) fill: fn(&str, &[&[Value]]) -> String,
+    /// The steps run before all others of their message.
+    pub(crate) goes_first: bool,
 }
 
 /// Conditions for a change of a lease row or a share row, which are false while a transaction is fenced by it.
@@ -62,7 +77,7 @@ struct Prepared {
 }
 
 /// The value of a parameter.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Value {
     Bytes(Vec<u8>),
     Number(u64),
@@ -95,6 +110,7 @@ impl Statement {
             is_followed_by_read: false,
             is_hint: false,
             prepared,
+            merge: None,
             sql,
         }
     }
@@ -105,6 +121,10 @@ impl Statement {
 
     pub(crate) fn hint(self) -> Statement {
         Statement { is_hint: true, ..self }
+    }
+
+    pub(crate) fn merging(self, merge: Option<Merge>) -> Statement {
+        Statement { merge: merge.map(Arc::new), ..self }
     }
 
     pub(crate) fn with(&self, values: &[Value]) -> Step {
@@ -129,6 +149,34 @@ impl Prepared {
 }
 
 impl Step {
+    /// Returns the step without its [`Merge`].
+    pub(crate) fn alone(mut self) -> Step {
+        self.statement.merge = None;
+        self
+    }
+
+    pub(crate) fn can_merge(&self, other: &Step) -> bool {
+        let Some(merge) = &self.merge else { return false };
+        let is_same_statement = other.merge.as_ref().is_some_and(|other| Arc::ptr_eq(merge, other));
+        is_same_statement && (merge.can_merge)(&self.values, &other.values)
+    }
+
+    pub(crate) fn goes_first(&self) -> bool {
+        self.merge.as_ref().is_some_and(|merge| merge.goes_first)
+    }
+
+    /// Returns one step for all of these, each pair of which [can merge](Step::can_merge).
+    pub(crate) fn merged<'s>(steps: &[&'s Step]) -> Cow<'s, Step> {
+        let first = steps[0];
+        match &first.merge {
+            Some(merge) if steps.len() > 1 => {
+                let values: Vec<_> = steps.iter().map(|step| &step.values[..]).collect();
+                Cow::Owned(Statement::new(first.action, (merge.fill)(&merge.sql, &values)).with(&first.values))
+            }
+            _ => Cow::Borrowed(first),
+        }
+    }
+
     /// Returns the step as text, which can be batched. Strings are hex-encoded, so they are never parsed as SQL,
     /// whatever the server's string settings.
     pub(crate) fn text(&self, table: &Table, is_logged: bool) -> String {

@@ -8,7 +8,7 @@ use lock_core::Result;
 use lock_core::kit::PendingOp;
 
 use crate::client::Client;
-use crate::client::batch::{Outcome, send};
+use crate::client::batch::{may_succeed_in_parts, send};
 use crate::client::pool::PooledConnection;
 use crate::client::reply::Reply;
 use crate::layout::statement::Step;
@@ -43,9 +43,9 @@ pub(super) fn send_alone<Op, R>(batch: Vec<PendingOp<Op, Option<R>>>) {
 
 /// Runs the step of a batch. `None` means that it changed nothing, because of one of its claims.
 pub(super) async fn run_batch(client: &Client, pooled: &mut PooledConnection, step: &Step) -> Result<Option<Reply>> {
-    match send(pooled, client.config(), &[step]).await.pop().expect("BUG: each step has an outcome") {
-        Ok(Outcome::Done(reply)) => Ok(Some(reply)),
-        Err(error) if error.is_retryable() || error.may_have_taken_effect() => Err(error),
-        Ok(Outcome::RowLocked(_)) | Err(_) => Ok(None),
+    let outcome = send(pooled, client.config(), &[step]).await.pop().expect("BUG: each step has an outcome");
+    if may_succeed_in_parts(&outcome) {
+        return Ok(None);
     }
+    outcome?.done().map(Some)
 }

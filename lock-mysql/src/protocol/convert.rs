@@ -22,7 +22,7 @@ pub(super) async fn convert(cx: &Context, claim: &Claim, token: u64, to: Share) 
     ];
     for _ in 0..MAX_ATTEMPTS {
         let reply = cx.client.run(statement.with(&values)).await?;
-        let rows = read_name_rows(cx, &reply)?;
+        let rows = read_name_rows(cx, &reply, claim)?;
         let token = if to.is_exclusive() { rows.whole_token(claim) } else { rows.share_token() };
         if let Some(token) = token {
             return Ok(Some(cx.decoder.lease(claim, token)));

@@ -1,13 +1,14 @@
 //! MySQL and MariaDB as a [`Dialect`].
 
+use std::future::pending;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use lock_core::kit::{Batcher, has_news};
 use lock_core::{Claim, Contention, HeldBy, Lease, LockName, Realm, Result, Share, Space};
 use lock_sql::{
-    Answer, CommonStatements, ConnectionLimit, Dialect, Entry, Leases, Obstacle, Pruner, Queue, Request, Round, Usage,
-    Waits,
+    Answer, CommonStatements, ConnectionLimit, Dialect, Entry, Home, Leases, Obstacle, Pruner, Queue, Request, Round,
+    Usage, Waits,
 };
 use sqlx::mysql::MySqlRow;
 use tokio::time::sleep;
@@ -20,12 +21,16 @@ use crate::layout::record::{lease_values, number};
 use crate::layout::statement::{Statement, Value};
 use crate::layout::statements::Statements;
 use crate::layout::statements::emptied::Marks;
+use crate::protocol::fitting::FittingWaiters;
 use crate::protocol::named_locks::NamedLocks;
 use crate::protocol::outcome::RowDecoder;
 use crate::protocol::wait::Poller;
 use crate::protocol::{Batches, Context, acquire, convert, release, renew};
 
 const MAX_BATCH_CLAIMS: usize = 128;
+/// How many claims may always enter a name's queue at a time. More do so only if they can hold the name together,
+/// because each entry is a separate commit, for which a handover on the same connection waits.
+const MIN_ENTERING: usize = 8;
 /// The shortest pause between an observer's polls. No handover waits for an observer, and every process may have one.
 const OBSERVER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -44,6 +49,7 @@ pub(crate) fn context(
         pruner: Pruner::new::<Context>(client.config().prune_after),
         is_removing_shares: Arc::default(),
         poller: Poller::new(client),
+        fitting: FittingWaiters::new(client),
         last_awaited: Mutex::default(),
         requests: Arc::new(Batches {
             batcher: batcher(client),
@@ -140,6 +146,18 @@ impl Leases for Context {
 impl Waits for Context {
     async fn wait(&self, claim: &Claim, _: &Contention, _: Obstacle) -> Result<()> {
         self.poller.until_open(claim).await
+    }
+
+    fn max_entering(claim: &Claim) -> usize {
+        usize::try_from(claim.share().limit()).unwrap_or(usize::MAX).max(MIN_ENTERING)
+    }
+
+    async fn until_admitted(&self, claim: &Claim) {
+        // A release makes room for only one exclusive claim, which is at the front and so polls often.
+        if Home::of(claim)[0] == Home::Name {
+            return pending().await;
+        }
+        self.fitting.until_fitting(claim).await;
     }
 
     async fn connection_limits(&self) -> Result<Vec<ConnectionLimit>> {

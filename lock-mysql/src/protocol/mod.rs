@@ -7,6 +7,7 @@ pub(crate) mod acquire;
 pub(crate) mod batch;
 pub(crate) mod convert;
 pub(crate) mod dialect;
+pub(crate) mod fitting;
 pub(crate) mod named_locks;
 pub(crate) mod outcome;
 pub(crate) mod prune;
@@ -24,6 +25,7 @@ use lock_sql::{Answer, BoxFuture, Pruner, Queue, Turn};
 use crate::client::Client;
 use crate::layout::statement::Statement;
 use crate::layout::statements::Statements;
+use crate::protocol::fitting::FittingWaiters;
 use crate::protocol::outcome::RowDecoder;
 use crate::protocol::wait::Poller;
 
@@ -39,6 +41,7 @@ pub(crate) struct Context {
     /// A task is removing expired shares.
     is_removing_shares: Arc<AtomicBool>,
     poller: Poller,
+    fitting: Arc<FittingWaiters>,
     /// The name for which this store waited last. It has a row, and is probably contended.
     last_awaited: Mutex<Option<LockName>>,
     requests: Arc<Batches<(Claim, Turn), Answer>>,

@@ -22,7 +22,8 @@ use lock_core::{Claim, Holder, Result};
 use lock_sql::to_micros;
 
 use crate::client::batch::Outcome;
-use crate::layout::record::{lease_of, lease_values};
+use crate::client::reply::{Reply, StatementResult};
+use crate::layout::record::{holder, lease_of, lease_values};
 use crate::layout::statements::batches::release_batch;
 use crate::protocol::Context;
 use crate::protocol::batch::{run_batch, send_alone};
@@ -65,11 +66,21 @@ pub(super) async fn release_share(cx: &Context, claim: &Claim, linger: Duration)
         return Ok(reply.changed());
     }
     match cx.client.try_run(cx.statements.release_share.with(&values)).await? {
-        Outcome::Done(reply) if reply.changed() => Ok(true),
+        Outcome::Done(reply) if has_deleted(&reply, claim) => {
+            cx.fitting.check(claim);
+            Ok(true)
+        }
         // The share may fence a transaction, in which case its row cannot be deleted.
         Outcome::Done(_) | Outcome::RowLocked(_) => {
             let reply = cx.client.run(cx.statements.release_fenced_share.with(&values)).await?;
             Ok(reply.changed())
         }
     }
+}
+
+/// Returns true if the release of a share, which may have been merged with others, deleted the claim's row.
+fn has_deleted(reply: &Reply, claim: &Claim) -> bool {
+    let [_start, held, _delete, kept, _commit] = &reply.results[..] else { return reply.changed() };
+    let has_claim = |result: &StatementResult| result.rows.iter().any(|row| holder(row) == Some(claim.holder()));
+    has_claim(held) && !has_claim(kept)
 }

@@ -162,3 +162,46 @@ async fn values_that_would_corrupt_the_marks_are_refused() {
         assert!(error.to_string().contains(reason), "{error}");
     }
 }
+
+#[cfg(feature = "sqlx-pool")]
+mod from_rust {
+    use lock_core::{ErrorKind, Holder, Result, Sequencer};
+    use lock_mysql::{enter_fence, enter_fence_in};
+
+    use super::*;
+
+    fn holder(token: &str) -> Sequencer {
+        Sequencer::new("счёт/4.2'".parse().unwrap(), token.parse().unwrap(), Holder::fresh())
+    }
+
+    async fn enter_in(fence: &Fence, database: &str, token: &str) -> Result<()> {
+        let mut transaction = fence.pool.begin().await.unwrap();
+        enter_fence_in(database, &mut transaction, holder(token)).await?;
+        transaction.commit().await.unwrap();
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn refusal_names_its_cause() {
+        let fence = Fence::install().await;
+        enter_in(&fence, &fence.database, "x.8.a").await.unwrap();
+        for (token, cause, other) in [("x.7.a", "later holder", "realm"), ("x.9.b", "another realm", "later")] {
+            let error = enter_in(&fence, &fence.database, token).await.unwrap_err();
+            let text = error.to_string();
+            assert!(error.kind() == ErrorKind::Fenced && text.contains(cause) && !text.contains(other), "{error:?}");
+        }
+        let missing = enter_in(&fence, "no`such", "x.8.a").await.unwrap_err();
+        assert!(missing.kind() == ErrorKind::InvalidConfig && missing.to_string().contains("fence.sql"), "{missing:?}");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn lock_timeout_of_the_current_holder_is_retryable() {
+        let fence = Fence::install().await;
+        let mut earlier = fence.pool.begin().await.unwrap();
+        enter_fence(&mut earlier, holder("x.7.a")).await.unwrap();
+        let mut current = fence.pool.begin().await.unwrap();
+        sqlx::raw_sql("set innodb_lock_wait_timeout = 1").execute(&mut *current).await.unwrap();
+        let error = enter_fence(&mut current, holder("x.8.a")).await.unwrap_err();
+        assert!(error.is_retryable() && error.to_string().contains("repeat the transaction"), "{error:?}");
+    }
+}

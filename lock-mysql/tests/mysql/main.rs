@@ -21,6 +21,7 @@ mod interleavings;
 mod like_the_client;
 mod limits;
 mod maintenance;
+mod merging;
 mod mysql_releases;
 mod named_locks;
 #[cfg(feature = "sqlx-pool")]

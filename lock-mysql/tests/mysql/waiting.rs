@@ -2,8 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use lock_core::Contention;
 use lock_testkit::fixture::start_waiting;
-use lock_testkit::{CountingProxy, Proxy, WAIT_TIMEOUT, eventually};
+use lock_testkit::{CountingProxy, Proxy, WAIT_TIMEOUT, equal, eventually};
+use tokio::task::JoinSet;
 
 use crate::fixture::{LONG_TTL, Table, locks, open};
 
@@ -99,4 +101,34 @@ async fn idle_observer_polls_rarely_and_sees_a_change() {
     leader.resign().await.unwrap();
     let resigned = tokio::time::timeout(WAIT_TIMEOUT, seen.wait_for(Option::is_none)).await;
     assert!(matches!(resigned, Ok(Ok(_))), "the observer still shows the leader");
+}
+
+/// The runtime has one thread, so a stall of the test also stops the polls that it counts.
+#[tokio::test]
+async fn freed_permits_reach_all_waiters_in_a_few_round_trips() {
+    const PERMITS: u32 = 48;
+    let table = Table::new().await;
+    let proxy = CountingProxy::to(table.server.port(), Duration::from_millis(20));
+    let url = table.url_of("root", "");
+    let holding = locks(&open(&url).await);
+    let waiting =
+        locks(&open(&url.replace(&format!(":{}/", table.server.port()), &format!(":{}/", proxy.port()))).await);
+    let mut counts = Vec::new();
+    for round in 0..3 {
+        let job = format!("{} {round}", Contention::LONG_ENTRY_MARKER);
+        let permits = holding.semaphore(&job, PERMITS).acquire_many(PERMITS).await.unwrap();
+        let waiters: JoinSet<_> = (0..PERMITS).map(|_| waiting.semaphore(&job, PERMITS).acquire()).collect();
+        let entries = format!("select count(*) from {}_queue", table.name);
+        eventually("all waiters", async || equal(table.server.sql(&entries), PERMITS.to_string())).await;
+        // Until then, even the last waiters would poll often.
+        let queued = proxy.traffic().round_trips;
+        eventually("a long wait", async || proxy.traffic().round_trips > queued + 40).await;
+
+        permits.release().await.unwrap();
+        let before = proxy.traffic().round_trips;
+        let guards = waiters.join_all().await;
+        counts.push(proxy.traffic().round_trips - before);
+        assert!(guards.iter().all(Result::is_ok));
+    }
+    assert!(counts.iter().any(|count| *count <= 10), "round trips for {PERMITS} waiters: {counts:?}");
 }

@@ -13,6 +13,8 @@ pub(crate) struct StreamInfo {
     pub(crate) now: SystemTime,
     /// The number of the oldest message.
     pub(crate) first_sequence: u64,
+    /// The number of the latest write, even if its message has been removed.
+    pub(crate) last_sequence: u64,
     pub(crate) bytes: u64,
     pub(crate) messages: u64,
     pub(crate) cluster: Cluster,
@@ -37,6 +39,7 @@ pub(crate) struct StreamConfig {
     pub(crate) subject_transform: Option<IgnoredAny>,
     pub(crate) retention: String,
     pub(crate) discard: String,
+    pub(crate) deny_purge: bool,
     pub(crate) max_age: i64,
     pub(crate) max_bytes: i64,
     pub(crate) max_msgs: i64,

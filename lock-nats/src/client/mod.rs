@@ -8,4 +8,4 @@ mod stream;
 
 pub(crate) use self::connection::ServerDetails;
 pub(crate) use self::description::{Replica, StreamConfig, StreamInfo};
-pub(crate) use self::stream::{Creation, FREE_SPACE, Stream};
+pub(crate) use self::stream::{Creation, Entry, FREE_SPACE, Stream};

@@ -58,7 +58,10 @@ pub(crate) enum Creation {
 
 /// The last message of a key.
 pub(crate) struct Entry {
+    pub(crate) key: String,
     pub(crate) sequence: u64,
+    /// The server's clock when it stored the message.
+    pub(crate) written: SystemTime,
     /// `None` for the marker that deleting a key leaves.
     pub(crate) body: Option<String>,
 }
@@ -88,7 +91,9 @@ struct ApiError {
 
 #[derive(Deserialize)]
 struct StoredMessage {
+    subject: String,
     seq: u64,
+    time: String,
     data: Option<String>,
 }
 
@@ -96,6 +101,7 @@ struct StoredMessage {
 #[serde(default)]
 struct State {
     first_seq: u64,
+    last_seq: u64,
     bytes: u64,
     messages: u64,
     subjects: BTreeMap<String, u64>,
@@ -154,6 +160,7 @@ impl Stream {
             created: required(reply.created.and_then(|text| text.parse().ok()), "created")?,
             now: required(reply.ts.and_then(|text| system_time(&text)), "ts")?,
             first_sequence: state.first_seq,
+            last_sequence: state.last_seq,
             bytes: state.bytes,
             messages: state.messages,
             cluster: reply.cluster.unwrap_or_default(),
@@ -167,7 +174,21 @@ impl Stream {
 
     /// Reads a key from the leader.
     pub(crate) async fn get(&self, key: &str) -> Result<Option<Entry>> {
-        let reply = self.call("MSG.GET", &json!({ "last_by_subj": self.subject(key) }), Effect::None).await?;
+        self.message(json!({ "last_by_subj": self.subject(key) })).await
+    }
+
+    /// Reads the message with this sequence number, unless it has been replaced or removed.
+    pub(crate) async fn get_at(&self, sequence: u64) -> Result<Option<Entry>> {
+        self.message(json!({ "seq": sequence })).await
+    }
+
+    /// Reads the oldest message with at least this sequence number.
+    pub(crate) async fn get_from(&self, sequence: u64) -> Result<Option<Entry>> {
+        self.message(json!({ "seq": sequence, "next_by_subj": self.subject(">") })).await
+    }
+
+    async fn message(&self, request: Value) -> Result<Option<Entry>> {
+        let reply = self.call("MSG.GET", &request, Effect::None).await?;
         if reply.has_error(NO_MESSAGE) {
             return Ok(None);
         }
@@ -177,7 +198,9 @@ impl Stream {
             Some(data) => Some(decode_text(&data)?),
             None => None,
         };
-        Ok(Some(Entry { sequence: message.seq, body }))
+        let key = message.subject.strip_prefix(&self.subject("")).unwrap_or_default().to_owned();
+        let written = required(system_time(&message.time), "time")?;
+        Ok(Some(Entry { key, sequence: message.seq, written, body }))
     }
 
     /// Writes a key if its last message has this sequence number, which is zero if it has none. Returns the new number,

@@ -32,6 +32,15 @@ pub(crate) async fn cycle(locks: &Locks, name: &str) -> FencingToken {
     token
 }
 
+pub(crate) fn url_as(server: &Nats, login: &str) -> String {
+    server.url("locks").replace("//", &format!("//{login}@"))
+}
+
+pub(crate) fn documented_users() -> String {
+    "APP_PASSWORD: a\nVIEWER_PASSWORD: b\nADMIN_PASSWORD: c\n".to_owned()
+        + include_str!("../../../docs/deploy/nats-users.conf")
+}
+
 /// Creates or updates the bucket `locks`.
 pub(crate) fn configure(server: &Nats, operation: &str, mut config: Value) {
     config["name"] = "KV_locks".into();

@@ -11,11 +11,7 @@ use lock_testkit::{Nats, Server as _, bounded, eventually};
 use nkeys::KeyPair;
 use serde_json::{Value, json};
 
-use crate::fixture::{connect, cycle, init, open, registry};
-
-fn url_as(server: &Nats, login: &str) -> String {
-    server.url("locks").replace("//", &format!("//{login}@"))
-}
+use crate::fixture::{connect, cycle, documented_users, init, open, registry, url_as};
 
 /// Rotates a credential twice under a held lock: first on the client, and then on the server. Each restart forces a login.
 async fn rotate(server: &mut Nats, url: StoreUrl, settings: impl Fn(usize) -> String, install: impl Fn(usize)) {
@@ -159,11 +155,6 @@ async fn tls_verifies_the_server_and_the_client_certificate_rotates() {
     for wrong in [secured.replace("ca0.pem", "ca1.pem"), secured.replace("127.0.0.1", "localhost")] {
         assert_eq!(open(&wrong).await.unwrap_err().kind(), ErrorKind::Denied, "{wrong}");
     }
-}
-
-fn documented_users() -> String {
-    "APP_PASSWORD: a\nVIEWER_PASSWORD: b\nADMIN_PASSWORD: c\n".to_owned()
-        + include_str!("../../../docs/deploy/nats-users.conf")
 }
 
 #[tokio::test]

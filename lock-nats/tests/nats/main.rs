@@ -9,3 +9,4 @@ mod diagnosis;
 mod fixture;
 mod isolation;
 mod logins;
+mod pruning;

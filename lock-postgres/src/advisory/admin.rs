@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::{BreakMode, Effect, Error, ErrorKind, Eviction, HeldBy, Holder, LockName, Result};
+use lock_sql::{Dialect as _, prune_in_steps};
 
 use crate::advisory::statements::{AdvisoryStatements, terminate};
 use crate::client::Client;
@@ -11,6 +12,7 @@ use crate::client::reply::Reply;
 use crate::config::key_form::AdvisoryKey;
 use crate::layout::record::Row;
 use crate::layout::statement::{Statement, Value};
+use crate::protocol::Context;
 use crate::protocol::realm::RealmCache;
 
 /// Maximum number of extra reads of a lock that seems to belong to another program.
@@ -77,6 +79,12 @@ impl Admin {
             by.remaining = None;
         }
         by
+    }
+
+    /// Deletes the rows of names that are not held, and were last granted `idle` and a TTL ago. Returns their number.
+    pub(super) async fn prune(&self, idle: Duration) -> Result<u64> {
+        let run = |statement, values: [Value; 3]| async move { Ok(self.client.run(statement, &values).await?) };
+        prune_in_steps(&self.statements.prune, idle, Context::PRUNE_ROWS, run).await
     }
 
     /// Breaks the lock of this holder.

@@ -3,6 +3,7 @@
 use crate::config::table::Table;
 use crate::layout::record::row_columns;
 use crate::layout::statement::Statement;
+use crate::layout::statements::prune_after;
 
 /// The statements for advisory locks and their rows. A holder writes its row on the connection that holds the lock.
 /// Rows only supply the token and identify the holder.
@@ -21,6 +22,7 @@ pub(crate) struct AdvisoryStatements {
     pub(crate) revoke: Statement,
     pub(crate) probe: Statement,
     pub(crate) evict: Statement,
+    pub(crate) prune: Vec<Statement>,
 }
 
 /// The advisory locks of this database that are held, with their connections.
@@ -65,12 +67,12 @@ const ACQUIRE: &str = concat!(
      a as materialized (select w.* from w where ",
     with_key!("pg_try_advisory_lock"),
     "),
-     c as materialized (select a.* from a join {t} l on l.name = a.name for update of l skip locked),
+     c as materialized (select a.* from a join {t} l on l.name = any (array[a.name]) for update of l skip locked),
      u as (
          update {t} l set holder = c.holder, token = l.token + 1, since = clock_timestamp(), info = c.info,
              revoked = false, expires_at = clock_timestamp() + c.ttl * interval '1 microsecond',
              place = pg_backend_pid() || ':' || c.key
-         from c where l.name = c.name returning l.*, c.entry)
+         from c where l.name = any (array[c.name]) returning l.*, c.entry)
      select a.entry, l.entry is not null as written, ",
     row_columns!(),
     " from a left join u l on l.entry = a.entry left join {m} m on m.id = 1"
@@ -108,7 +110,8 @@ const READ_OWN_ROW: &str = concat!(
 const HEARTBEAT: &str = "
      select w.entry, l.revoked,
          (date_part('epoch', l.expires_at - clock_timestamp()) * 1000000)::bigint as remaining
-     from unnest($1::text[], $2::text[]) with ordinality as w(name, holder, entry) left join {t} l on l.name = w.name
+     from unnest($1::text[], $2::text[]) with ordinality as w(name, holder, entry)
+     left join {t} l on l.name = any (array[w.name])
      where l.holder is distinct from w.holder";
 
 /// Removes the holders `$2` from the rows of the names `$1`, and unlocks the keys `$3` and `$4`. A locked row is
@@ -118,18 +121,19 @@ const RELEASE: &str = concat!(
          select * from unnest($1::text[], $2::text[], $3::text[], $4::bigint[], $5::bigint[])
              with ordinality as w(name, holder, key, number, token, entry)),
      c as materialized (
-         select w.* from w join {t} l on l.name = w.name and l.holder = w.holder and l.token <= w.token
+         select w.* from w join {t} l on l.name = any (array[w.name]) and l.holder = w.holder and l.token <= w.token
+         where l.name = any ($1::text[])
          for no key update of l skip locked),
      u as (
          update {t} l set holder = null, info = null, revoked = false, place = null
-         from c w where l.name = w.name and l.holder = w.holder
+         from c w where l.name = any (array[w.name]) and l.holder = w.holder and l.name = any ($1::text[])
          returning w.entry, set_config('synchronous_commit', 'off', true), ",
     with_key!("pg_advisory_unlock"),
     ")
      select u.entry, false as locked from u
      union all
-     select w.entry, true from w join {t} l on l.name = w.name and l.holder = w.holder
-     where l.token <= w.token and w.entry not in (select u.entry from u)"
+     select w.entry, true from w join {t} l on l.name = any (array[w.name]) and l.holder = w.holder
+     where l.name = any ($1::text[]) and l.token <= w.token and w.entry not in (select u.entry from u)"
 );
 
 const UNLOCK: &str =
@@ -201,6 +205,14 @@ const EVICT: &str = concat!(
     " from o l, u, {m} m where m.id = 1"
 );
 
+/// True if pruning may remove the old row `l`. Heartbeats do not extend a row, so an old one can still be held. A grant
+/// that is too recent for this reading of the locks has changed the token since the snapshot `w`.
+const IS_UNUSED: &str = concat!(
+    "(l.place in (select k.place from ",
+    held_locks!(),
+    " k)) is not true and ((l.name, l.token) in (select w.name, w.token from w)) is true"
+);
+
 impl AdvisoryStatements {
     pub(crate) fn new(table: &Table) -> AdvisoryStatements {
         let make = |action, sql: &str| Statement::new(action, table.with_names(sql));
@@ -218,6 +230,7 @@ impl AdvisoryStatements {
             revoke: write("ending a lease", REVOKE),
             probe: make("ending a lease", PROBE),
             evict: write("ending a lease", EVICT),
+            prune: prune_after(table, false, IS_UNUSED),
         }
     }
 }

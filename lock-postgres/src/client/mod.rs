@@ -2,6 +2,7 @@
 
 mod abandoned;
 pub(crate) mod batch;
+pub(crate) mod calls;
 pub(crate) mod commit;
 pub(crate) mod connect;
 pub(crate) mod connection;
@@ -27,6 +28,7 @@ use sqlx::Row as _;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
+use crate::client::calls::Calls;
 use crate::client::connect::connect_first;
 use crate::client::connection::{Connection, ConnectionKind};
 use crate::client::login::Logins;
@@ -45,6 +47,7 @@ pub(crate) struct Client {
     connector: PrimaryConnector,
     pub(crate) pool: Arc<Pool>,
     pub(crate) usage: Usage,
+    calls: Calls,
 }
 
 impl Client {
@@ -69,7 +72,8 @@ impl Client {
 
     fn new(pools: &Pools<PrimaryConnector>, connector: PrimaryConnector) -> Result<Client> {
         let pool = pools.get()?;
-        Ok(Client { usage: Usage::new(&pool)?, pool, connector })
+        let calls = Calls::new(pool.clone(), connector.config.connections);
+        Ok(Client { usage: Usage::new(&pool)?, pool, connector, calls })
     }
 
     /// Reserves connections of the application's pool.
@@ -104,13 +108,9 @@ impl Client {
         self.connector.lender.is_some()
     }
 
-    /// Like [`Pool::acquire`]. Call it, and its variants below, on the background runtime.
+    /// Like [`Pool::acquire`]. Call it, and its variant below, on the background runtime.
     pub(crate) fn acquire(&self) -> BoxFuture<'_, Result<PooledConnection>> {
         Box::pin(self.pool.acquire())
-    }
-
-    pub(crate) fn acquire_unchecked(&self) -> BoxFuture<'_, Result<PooledConnection>> {
-        Box::pin(self.pool.acquire_unchecked())
     }
 
     pub(crate) fn acquire_for<Op: Send + 'static, R: Send + 'static>(
@@ -126,12 +126,15 @@ impl Client {
     }
 
     /// Runs one statement in a task, so that an unpolled caller cannot keep what may be the only connection. The
-    /// statement is not sent if the caller is cancelled first.
+    /// statement is not sent if the caller is cancelled first. The calls of a batched statement are sent together.
     pub(crate) fn run<'a>(
         &'a self,
         statement: &'a Statement,
         values: &'a [Value],
     ) -> BoxFuture<'a, Result<Reply, StepError>> {
+        if statement.batch.is_some() {
+            return Box::pin(async move { Ok(self.calls.run(statement, values).await?) });
+        }
         Box::pin(self.run_in_task(statement, values, false))
     }
 

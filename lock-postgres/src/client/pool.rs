@@ -145,8 +145,8 @@ async fn run_with_retries(
         let failed = match timeout_at(deadline, connection.run(kind, statement, values)).await {
             Ok(Ok(rows)) => {
                 confirm_commit(&mut connection, kind, statement, deadline).await?;
-                let was_resent = failures.termination.is_some();
-                let reply = Reply { was_resent, ..Reply::new(&connection, statement, rows) };
+                let mut reply = Reply::new(&connection, statement, rows);
+                reply.was_resent = failures.termination.is_some();
                 pooled.put_back(connection);
                 return Ok(reply);
             }

@@ -19,19 +19,45 @@ pub(crate) struct Reply {
     pub(super) action: &'static str,
     /// The statement was first sent on a connection that the server then closed.
     pub(super) was_resent: bool,
+    /// The server has a synchronous standby, which may lack what the statement has read.
+    may_be_unconfirmed: bool,
 }
 
 impl Reply {
     pub(crate) fn new(connection: &Connection, statement: &Statement, rows: Vec<PgRow>) -> Reply {
         let system = connection.system.clone();
         let server = connection.server.clone();
-        Reply { rows, system, server, action: statement.action, was_resent: false }
+        let may_be_unconfirmed = statement.barrier.is_none() && connection.backend.check.state.has_synchronous_standby;
+        Reply { rows, system, server, action: statement.action, was_resent: false, may_be_unconfirmed }
     }
 
     /// Divides the reply to `N` statements, each of which returns one row.
     pub(crate) fn split<const N: usize>(mut self) -> Result<[Reply; N]> {
         let rows: [PgRow; N] = std::mem::take(&mut self.rows).try_into().map_err(|_| self.unexpected())?;
-        Ok(rows.map(|row| Reply { rows: vec![row], system: self.system.clone(), server: self.server.clone(), ..self }))
+        Ok(rows.map(|row| self.with_rows(vec![row])))
+    }
+
+    /// Divides the reply to a batch among its `count` calls.
+    pub(super) fn split_by_entry(mut self, count: usize) -> Result<Vec<Reply>> {
+        let mut replies: Vec<_> = (0..count).map(|_| self.with_rows(Vec::new())).collect();
+        for row in std::mem::take(&mut self.rows) {
+            replies[self.entry(&row, count)?].rows.push(row);
+        }
+        Ok(replies)
+    }
+
+    fn with_rows(&self, rows: Vec<PgRow>) -> Reply {
+        Reply { rows, system: self.system.clone(), server: self.server.clone(), ..*self }
+    }
+
+    /// Returns true if the call was skipped, because another transaction has locked its row.
+    pub(super) fn is_row_locked(&self) -> bool {
+        self.rows.iter().any(|row| matches!(row.try_get("locked"), Ok(true)))
+    }
+
+    /// Returns true if the call was skipped, because the reply to its batch was already large.
+    pub(super) fn is_postponed(&self) -> bool {
+        self.rows.iter().any(|row| matches!(row.try_get("postponed"), Ok(true)))
     }
 
     pub(crate) fn unexpected(&self) -> Error {
@@ -83,6 +109,10 @@ impl Response for Reply {
             Some(row) => self.get(row, "changed"),
             None => self.found_nothing().map(|()| false),
         }
+    }
+
+    fn may_be_unconfirmed(&self) -> bool {
+        self.may_be_unconfirmed
     }
 
     fn unexpected(&self) -> Error {

@@ -1,5 +1,6 @@
 //! [`FenceCondition::admit`]: the fence check for a `sqlx` transaction.
 
+use lock_core::kit::note_fence_result;
 use lock_core::{Result, Sequencer};
 use sqlx::{AssertSqlSafe, Postgres, Transaction};
 
@@ -34,9 +35,15 @@ impl FenceCondition {
     ///
     /// The transaction may or may not be fenced. Roll it back, or call this again.
     pub async fn admit(&self, transaction: &mut Transaction<'_, Postgres>, holder: impl Into<Sequencer>) -> Result<()> {
-        const ACTION: &str = "checking a fencing token";
         let holder = holder.into();
-        lock_sql::require_one_store(&holder)?;
+        let admitted = self.lock_lease(transaction, &holder).await;
+        note_fence_result(holder.name(), &admitted);
+        admitted
+    }
+
+    async fn lock_lease(&self, transaction: &mut Transaction<'_, Postgres>, holder: &Sequencer) -> Result<()> {
+        const ACTION: &str = "checking a fencing token";
+        lock_sql::require_one_store(holder)?;
         let check = |sql: &str| {
             sqlx::query(AssertSqlSafe(sql.to_owned()))
                 .bind(holder.name().as_str())
@@ -62,7 +69,7 @@ impl FenceCondition {
             Err(failed) if !error::is_serialization_conflict(&failed) => {
                 Err(error::classify("postgres", ACTION, failed))
             }
-            Ok(None) | Err(_) => Err(lock_sql::fenced(&holder)),
+            Ok(None) | Err(_) => Err(lock_sql::fenced(holder)),
         }
     }
 }

@@ -1,7 +1,9 @@
-//! [`FenceCondition`]: the fence in the caller's own transaction.
+//! Fences in the caller's own transaction: [`FenceCondition`] for this store's locks, and `enter` for any store's.
 
 #[cfg(feature = "sqlx-pool")]
 mod admission;
+#[cfg(feature = "sqlx-pool")]
+pub(crate) mod enter;
 
 use lock_core::Result;
 

@@ -1,14 +1,15 @@
 //! Pruning as new names are added.
 
-use crate::client::pool::{PooledConnection, RunStatement as _};
+use lock_sql::Dialect as _;
+
 use crate::layout::statement::Value;
 use crate::protocol::Context;
 
 /// Runs a step of pruning at random, after `added` names got their first row.
-pub(super) async fn maybe_prune(cx: &Context, connection: &mut PooledConnection, added: usize) {
+pub(super) async fn maybe_prune(cx: &Context, added: usize) {
     let step = |values: [Value; 2]| async move {
         for statement in &cx.statements.prune_next {
-            connection.run(statement, &values).await?;
+            cx.run(statement, &values).await?;
         }
         Ok(())
     };

@@ -4,10 +4,11 @@ use lock_core::Result;
 use lock_sql::{Entry, Home, Round};
 use tokio::time::sleep;
 
+use crate::client::calls::locked_row_pauses;
 use crate::error;
 use crate::layout::record::{lease_keys, to_micros};
 use crate::layout::statement::Value;
-use crate::protocol::{Context, locked_row_pauses};
+use crate::protocol::Context;
 
 /// Renews leases in one table. Those whose rows are locked are retried after a pause.
 pub(super) async fn renew<'a>(cx: &Context, round: &mut Round<'a>, entries: &[Entry<'a>]) -> Result<()> {

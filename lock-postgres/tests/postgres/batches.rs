@@ -5,10 +5,11 @@ use std::pin::Pin;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use lock_core::{Attempt, Claim, Result, Share};
+use lock_core::{Attempt, Claim, Contention, Result, Share, Space};
 use lock_testkit::fixture::unique_name;
+use tokio::task::JoinSet;
 
-use crate::fixture::{LONG_TTL, Table, grant};
+use crate::fixture::{LONG_TTL, Table, grant, name};
 use crate::scene::{Point, Scene, assert_refused, claim, permit};
 
 async fn with_one_connection() -> Scene {
@@ -87,4 +88,54 @@ async fn minimum_hold_outlasts_the_other_release_of_its_batch() {
     grant(&*scene.store, &other).await;
     release_together(&scene, [(&lingering, LONG_TTL), (&other, Duration::ZERO)]).await;
     assert_refused(&*scene.rival, &claim(other.name(), Share::Lock)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batched_requests_with_different_limits_are_all_granted_if_each_has_room() {
+    let scene = with_one_connection().await;
+    let first = scene.hold(permit(100)).await;
+    let claims: Vec<_> = (0..50).map(|number| claim(first.name(), permit(100 + number))).collect();
+    let blocker = claim(first.name(), permit(100));
+    let requests = claims.iter().map(|claim| scene.store.request(claim)).collect();
+    for attempt in in_one_batch(&scene, scene.store.request(&blocker), requests).await {
+        assert!(matches!(attempt, Attempt::Granted(_)), "{attempt:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_of_the_writers_in_a_batch_takes_over_from_the_readers() {
+    let scene = with_one_connection().await;
+    let reader = scene.hold(Share::Read).await;
+    scene.expire().await;
+    let mut requests = JoinSet::new();
+    for _ in 0..20 {
+        let (store, writer) = (scene.store.clone(), claim(reader.name(), Share::Write));
+        requests.spawn(async move { matches!(store.request(&writer).await.unwrap(), Attempt::Granted(_)) });
+    }
+    assert_eq!(requests.join_all().await.into_iter().filter(|is_granted| *is_granted).count(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn waiters_that_enter_together_see_each_other() {
+    let scene = with_one_connection().await;
+    let job = name(Contention::LONG_ENTRY_MARKER);
+    grant(&*scene.store, &claim(&job, Share::Lock)).await;
+    let waiters: Vec<_> = (0..20).map(|_| Claim::queueing(job.clone(), LONG_TTL)).collect();
+    // In the second round, the table has the entries too.
+    for _ in 0..2 {
+        let mut requests = JoinSet::new();
+        for waiter in waiters.clone() {
+            let store = scene.store.clone();
+            requests.spawn(async move {
+                let Attempt::Held(held) = store.request(&waiter).await.unwrap() else {
+                    panic!("a held lock was granted")
+                };
+                (held.by.ahead, Some(waiter.holder()))
+            });
+        }
+        let mut reported = requests.join_all().await;
+        reported.sort_by_key(|(ahead, _)| *ahead);
+        let listed = scene.rival.waiters(&job, Space::Locks).await.unwrap();
+        assert_eq!(reported, listed.iter().map(|by| (by.ahead, by.holder)).collect::<Vec<_>>());
+    }
 }

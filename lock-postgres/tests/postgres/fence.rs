@@ -80,3 +80,79 @@ async fn enter_fence_refuses_a_moving_holder_that_waited_for_a_later_one() {
     let (has_entered, ()) = tokio::join!(enters(&scene, schema, earlier), overtaking);
     assert!(!has_entered, "the earlier holder entered after the later one");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn installation_waits_for_another_replicas() {
+    let scene = Scene::new().await;
+    let schema = scene.table.name.split('.').next().unwrap();
+    let script = format!("set local search_path = {schema}; {}", lock_postgres::FENCE_SQL);
+    // The second round is a restart, which replaces the routines.
+    for _ in 0..2 {
+        let mut first = scene.begin(&script).await;
+        let finishing = async {
+            until_blocking(&mut first).await;
+            first.commit().await.unwrap();
+        };
+        tokio::join!(install(&scene), finishing);
+    }
+    assert!(enters(&scene, schema, "x.1.a").await);
+}
+
+#[cfg(feature = "sqlx-pool")]
+mod from_rust {
+    use lock_core::{ErrorKind, Holder, Result, Sequencer};
+    use lock_postgres::{enter_fence, enter_fence_in};
+
+    use super::*;
+
+    fn holder(token: &str) -> Sequencer {
+        Sequencer::new(name("счёт/4.2'"), token.parse().unwrap(), Holder::fresh())
+    }
+
+    async fn enter(scene: &Scene, schema: &str, token: &str) -> Result<()> {
+        let mut transaction = scene.pool.begin().await.unwrap();
+        enter_fence_in(schema, &mut transaction, holder(token)).await?;
+        transaction.commit().await.unwrap();
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn refusal_names_its_cause() {
+        let scene = Scene::new().await;
+        let quoted = r#""Odd"" name""#;
+        scene
+            .sql(&format!("create schema {quoted}; set local search_path = {quoted}; {}", lock_postgres::FENCE_SQL))
+            .await;
+        enter(&scene, "Odd\" name", "x.8.a").await.unwrap();
+        for (token, cause, other) in [("x.7.a", "later holder", "realm"), ("x.9.b", "another realm than a", "later")] {
+            let error = enter(&scene, "Odd\" name", token).await.unwrap_err();
+            let text = error.to_string();
+            assert!(error.kind() == ErrorKind::Fenced && text.contains(cause) && !text.contains(other), "{error:?}");
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn serialization_failure_of_the_current_holder_is_retryable() {
+        let scene = Scene::new().await;
+        let schema = install(&scene).await;
+        let begin =
+            format!("set transaction isolation level repeatable read; set local search_path = {schema}; select");
+        let mut transaction = scene.begin(&begin).await;
+        enter(&scene, schema, "x.8.a").await.unwrap();
+        let error = enter_fence(&mut transaction, holder("x.8.a")).await.unwrap_err();
+        assert!(error.is_retryable() && error.to_string().contains("repeat the transaction"), "{error:?}");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn missing_fence_or_privilege_is_no_refusal() {
+        let scene = Scene::new().await;
+        for schema in ["", "missing", "pg_catalog"] {
+            let error = enter(&scene, schema, "x.1.a").await.unwrap_err();
+            assert!(error.kind() == ErrorKind::InvalidConfig && error.to_string().contains("fence.sql"), "{error:?}");
+        }
+        let schema = install(&scene).await;
+        let mut transaction = scene.begin("create role unfenced; set local role unfenced").await;
+        let error = enter_fence_in(schema, &mut transaction, holder("x.1.a")).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Denied, "{error}");
+    }
+}

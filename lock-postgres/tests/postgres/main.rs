@@ -6,6 +6,7 @@ mod abandoned;
 mod advisory;
 mod advisory_leases;
 mod batches;
+mod bursts;
 mod commits;
 mod confirmations;
 mod connections;

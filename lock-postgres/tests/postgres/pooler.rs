@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use lock_core::{Attempt, Claim, ErrorKind, LockStore, Registry, Space, WaitStyle};
 use lock_postgres::PostgresDriver;
-use lock_testkit::{PgBouncer, bounded};
+use lock_testkit::{Authority, PgBouncer, bounded};
 
 use crate::fixture::{
     LONG_TTL, Table, assert_reports_a_pooler, grant, init, locks, name, open, open_any, shared_server,
@@ -121,4 +121,18 @@ async fn timeout_after_the_login_names_connect_timeout() {
         assert!(!text.contains("listening"), "{text}");
     };
     tokio::join!(check("", "set connect_timeout=2s"), check("?connect_timeout=5s", "raise connect_timeout"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pooler_that_requires_tls_is_no_outage() {
+    let (table, authority) = (Table::new().await, Authority::new());
+    authority.sign("pooler", "DNS:localhost");
+    let [certificate, key] = ["pooler.pem", "pooler.key"].map(|file| authority.file(file));
+    let pooler = PgBouncer::start_requiring_tls(&table.server, &certificate, &key);
+    let url = |mode: &str| format!("{}?table={}&sslmode={mode}", pooler.url(), table.name);
+    let error = open_any(&url("disable")).await.err().unwrap();
+    assert!(error.kind() == ErrorKind::Denied && error.to_string().contains("sslmode=require"), "{error:?}");
+    for mode in ["allow", "prefer", "require"] {
+        open_any(&url(mode)).await.expect(mode);
+    }
 }

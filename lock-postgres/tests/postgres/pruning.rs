@@ -1,11 +1,14 @@
 //! Pruning the rows of unused names.
 
-use lock_testkit::eventually;
 use std::sync::Mutex;
 
+use lock_core::{Registry, Share};
+use lock_postgres::PostgresDriver;
+use lock_testkit::eventually;
 use tracing_subscriber::fmt::MakeWriter;
 
-use crate::fixture::{Table, open, try_open};
+use crate::fixture::{LONG_TTL, Table, grant, open, patient, try_open};
+use crate::scene::{ADVISORY, Scene, claim};
 
 /// Inserts rows of names that have been unused for eight days.
 fn insert_old_rows(table: &Table, rows: usize) {
@@ -64,4 +67,21 @@ async fn pruning_failure_is_logged_once() {
     assert_eq!(warnings(), 1);
     assert_eq!(count_old_rows(&table), 10);
     drop(open(&table.url("")).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn advisory_mode_prunes_old_rows_unless_their_lock_is_held() {
+    let scene = Scene::advisory().await;
+    let (held, released) = (scene.hold(Share::Lock).await, scene.hold(Share::Lock).await);
+    scene.release(&released).await;
+    scene.age(3 * LONG_TTL).await;
+    let recent = scene.hold(Share::Lock).await;
+    scene.release(&recent).await;
+    insert_old_rows(&scene.table, 1_500);
+
+    let url = patient(&scene.table.url(ADVISORY)).unwrap();
+    assert_eq!(Registry::new().with(PostgresDriver).prune(&url, Some(LONG_TTL)).await.unwrap(), Some(1_501));
+    assert_eq!(scene.seen(&held).await.token.map(|token| token.number()), held.token());
+    let token = grant(&*scene.rival, &claim(released.name(), Share::Lock)).await;
+    assert!(token.number() > 1_500, "{token} may have been issued before");
 }

@@ -4,13 +4,14 @@ use std::num::NonZeroU32;
 use std::time::{Duration, Instant};
 
 use lock_core::{
-    Attempt, BreakMode, Claim, ErrorKind, LockStore, Offer, Offers, RaiseOutcome, ReleaseOutcome, Share, Space,
+    Attempt, BreakMode, Claim, Contention, ErrorKind, LockStore, Offer, Offers, RaiseOutcome, ReleaseOutcome, Share,
+    Space,
 };
 use lock_testkit::{Inconclusive, bounded, conclude_async, equal, eventually};
 use sqlx::AssertSqlSafe;
 use sqlx::postgres::{PgPool, PgPoolOptions};
 
-use crate::fixture::{LONG_TTL, Table, codes, grant, init, locks, name, open, warnings};
+use crate::fixture::{LONG_TTL, Table, as_app, codes, grant, init, locks, name, open, server_with_app, warnings};
 
 const TWO: Share = Share::Permit(NonZeroU32::MIN.saturating_add(1));
 
@@ -178,7 +179,7 @@ async fn a_share_whose_row_was_locked_for_a_moment_is_released() {
     let was_tried = "select exists (select from pg_stat_activity where application_name = $1 and state = 'idle'
         and query like '%for update of h skip locked%for no key update of h skip locked%')";
     // The sum of the release's pauses.
-    const MOMENT: Duration = Duration::from_millis(45);
+    const MOMENT: Duration = Duration::from_secs(1);
     conclude_async(async || {
         let reader = claim_of(Share::Read);
         grant(&*store, &reader).await;
@@ -281,4 +282,51 @@ async fn role_with_only_select_sees_readers() {
     let monitor = open(&table.url("").replace("postgres@", &format!("{schema}_monitor@"))).await;
     let holders = monitor.inspect(reader.name(), Space::Locks).await.unwrap();
     assert_eq!(holders[0].holder, Some(reader.holder()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn release_wakes_every_waiter_that_fits() {
+    const PERMITS: Share = Share::Permit(NonZeroU32::MIN.saturating_add(5));
+    let table = Table::new().await;
+    let (here, there) = (table.open().await, table.open().await);
+    let claim = || Claim::queueing(name(Contention::LONG_ENTRY_MARKER), LONG_TTL).with_share(PERMITS);
+    let holders = [(); 6].map(|()| claim());
+    for holder in &holders {
+        grant(&*here, holder).await;
+    }
+    let refusal = async |waiter: &Claim| match there.request(waiter).await.unwrap() {
+        Attempt::Held(held) => held,
+        Attempt::Granted(_) => panic!("a permit of a full semaphore was granted"),
+    };
+    let waiters = [(); 5].map(|()| claim());
+    refusal(&waiters[0]).await;
+    // The store's first wait only opens the listening connection.
+    there.wait(&waiters[1], &refusal(&waiters[1]).await).await.unwrap();
+    let mut refusals = Vec::new();
+    for waiter in &waiters[1..] {
+        refusals.push((waiter, refusal(waiter).await));
+    }
+
+    for holder in &holders[..4] {
+        here.release(holder, Duration::ZERO).await.unwrap();
+    }
+    // The first waiter never requests, so no departure from the queue wakes the others.
+    let (last, last_held) = refusals.pop().unwrap();
+    for (waiter, held) in &refusals {
+        bounded("a waiter that fits", there.wait(waiter, held)).await.unwrap();
+    }
+    let woken = tokio::time::timeout(Duration::from_millis(200), there.wait(last, &last_held)).await;
+    assert!(woken.is_err(), "the fifth waiter was woken for four permits");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn permit_is_released_after_the_queue_table_has_become_unusable() {
+    let server = server_with_app(&[]).await;
+    let stores = [open(&as_app(&server.url())).await, open(&as_app(&server.url())).await];
+    for (store, change) in stores.iter().zip(["revoke all on leasehold_queue from app", "drop table leasehold_queue"]) {
+        let holder = claim_of(TWO);
+        grant(&*open(&server.url()).await, &holder).await;
+        server.psql(change);
+        assert_eq!(store.release(&holder, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held, "{change}");
+    }
 }

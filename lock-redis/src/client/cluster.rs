@@ -1,4 +1,6 @@
 //! [`Cluster`]: the nodes of a cluster, and redirections between them.
+//!
+//! `redis` has one retry count for redirections and broken connections, so it would resend a call that may have run.
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;

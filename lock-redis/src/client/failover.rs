@@ -1,6 +1,8 @@
 //! Listens to the sentinels for a new master.
 //!
 //! After a planned failover the old master accepts writes for about ten seconds, and closes no connection.
+//!
+//! The Sentinel client of `redis` does not listen to `+switch-master`.
 
 use std::convert::Infallible;
 use std::sync::Arc;

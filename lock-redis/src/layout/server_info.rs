@@ -226,9 +226,13 @@ impl Info<'_> {
 
     /// True if only backups have replicated from this server. They use `SYNC`, and replicas use `PSYNC`.
     fn has_only_backups(&self) -> bool {
+        self.has_run("sync") && !self.may_have_served_psync()
+    }
+
+    fn may_have_served_psync(&self) -> bool {
         // A reset of the statistics would hide a replica.
         let may_be_reset = self.has_run("config|resetstat") || self.has_run("config");
-        self.has_run("sync") && !self.has_run("psync") && !may_be_reset
+        self.has_run("psync") || may_be_reset
     }
 
     /// The number of connected replicas, without backups.
@@ -257,6 +261,10 @@ impl Info<'_> {
         }
         if self.field("kvrocks_version").is_some() {
             // Its offset rises with every write.
+            return false;
+        }
+        if self.is_set("rdb_last_load_keys_expired") && !self.may_have_served_psync() {
+            // Redis 7.0 raises the offset for each expired key of the snapshot that it starts from.
             return false;
         }
         // From 7.2, the offset can rise without a replica.
@@ -375,6 +383,13 @@ pub(crate) mod tests {
             let info = format!("repl_backlog_active:1\r\ncmdstat_sync:calls=1\r\ncmdstat_{reset}:calls=1\r\n");
             assert!(Info(&info).has_had_replicas(), "{reset}");
         }
+    }
+
+    #[test]
+    fn expired_keys_of_a_snapshot_hide_no_replica() {
+        let restarted = "redis_version:7.0.15\r\nmaster_repl_offset:43\r\nrdb_last_load_keys_expired:1\r\n";
+        assert!(!Info(restarted).has_had_replicas());
+        assert!(Info(&format!("{restarted}cmdstat_psync:calls=1\r\n")).has_had_replicas());
     }
 
     #[test]

@@ -133,6 +133,17 @@ async fn server_with_a_former_replica_is_not_for_correctness() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn snapshot_with_expired_keys_is_not_a_former_replica() {
+    let mut server = RedisServer::start(&[]);
+    server.cli(&["SET", "cached", "1", "PX", "1000"]);
+    assert_eq!(server.cli(&["SAVE"]), "OK");
+    wait_until("the expiry of the key", || equal(server.cli(&["EXISTS", "cached"]), "0"));
+    server.restart();
+    let warnings = warnings(&*open(&server.url()).await).await;
+    assert!(!codes(&warnings).contains(&"replicas"), "{warnings:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_with_a_replica_is_not_for_correctness() {
     let master = server();
     let _replica = RedisServer::replica_of(&master, &[]);

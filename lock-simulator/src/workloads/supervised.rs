@@ -222,8 +222,10 @@ impl Turn {
         if *form == Form::Lead
             && let Some(error) = &error
         {
+            // A loss ends a leader only if it shows at the resignation, after the work.
+            let is_late_loss = error.kind() == ErrorKind::Lost && error.work_finished();
             assert_progress!(
-                matches!(error.kind(), ErrorKind::Closed | ErrorKind::Contended),
+                matches!(error.kind(), ErrorKind::Closed | ErrorKind::Contended) || is_late_loss,
                 "p{id} stopped leading: {error}"
             );
         }

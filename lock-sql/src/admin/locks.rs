@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::layout::rows::{Home, before_first, name_of_row, row_name};
 use lock_core::{BreakMode, Error, ErrorKind, Eviction, FencingToken, HeldBy, Holder, LockName, Result, Share, Space};
 
-use crate::client::Response as _;
+use crate::client::Response;
 use crate::layout::record::to_micros;
 use crate::protocol::dialect::Dialect;
 use crate::protocol::position::read_waiter;
@@ -123,16 +123,36 @@ pub async fn break_lock<D: Dialect>(
 
 /// Deletes, in small steps, the rows of all names that have been unused for `idle`, and returns their number.
 pub async fn prune<D: Dialect>(dialect: &D, idle: Duration) -> Result<u64> {
-    let (last, earlier) = dialect.statements().prune.split_last().expect("BUG: a dialect has a statement for pruning");
     prune_entries(dialect, idle).await?;
+    let run = |statement, values: [D::Value; 3]| async move { dialect.run(statement, &values).await };
+    prune_in_steps(&dialect.statements().prune, idle, D::PRUNE_ROWS, run).await
+}
+
+/// Repeats the [statements for pruning](crate::CommonStatements::prune) until they have visited the whole table.
+///
+/// # Panics
+///
+/// If there is no statement.
+pub async fn prune_in_steps<'a, S, V, R, F>(
+    statements: &'a [S],
+    idle: Duration,
+    rows: u64,
+    run: impl Fn(&'a S, [V; 3]) -> F,
+) -> Result<u64>
+where
+    V: From<String> + From<u64>,
+    R: Response,
+    F: Future<Output = Result<R>>,
+{
+    let (last, earlier) = statements.split_last().expect("BUG: a dialect has a statement for pruning");
     let mut after = String::new();
     let mut removed = 0;
     loop {
-        let values = [to_micros(idle).into(), D::PRUNE_ROWS.into(), after.into()];
+        let values = || [to_micros(idle).into(), rows.into(), after.clone().into()];
         for statement in earlier {
-            dialect.run(statement, &values).await?;
+            run(statement, values()).await?;
         }
-        let reply = dialect.run(last, &values).await?;
+        let reply = run(last, values()).await?;
         let row = reply.rows().next().ok_or_else(|| reply.unexpected())?;
         removed += reply.number(row, "removed").ok_or_else(|| reply.unexpected())?.unsigned_abs();
         after = reply.text(row, "last").unwrap_or_default().to_owned();

@@ -25,6 +25,11 @@ pub trait Response: Send {
     /// Returns whether the statement made its change, or an error if that is unknown.
     fn changed(&self) -> Result<bool>;
 
+    /// Returns true if the statement may have read a commit that a synchronous replica still lacks.
+    fn may_be_unconfirmed(&self) -> bool {
+        false
+    }
+
     /// Returns the error for a reply that cannot be decoded.
     fn unexpected(&self) -> Error;
 }

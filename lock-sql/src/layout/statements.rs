@@ -56,7 +56,8 @@ pub struct CommonStatements<S> {
     /// `(idle time, rows, after)`: one step of pruning. The last statement returns the number `removed`, and the `last`
     /// name that it visited, which is empty at the end of the table.
     pub prune: Vec<S>,
-    /// `(job)`: each returns the run record as `value`. They run in order while there is one, and the last counts.
+    /// `(job)`: each returns the run record as `value`. The next one runs only if a record was found, and
+    /// [may be unconfirmed](crate::Response::may_be_unconfirmed).
     pub read_runs: Vec<S>,
     /// `(after, limit)`: returns the next names that have a run record, as `job`.
     pub list_runs: S,

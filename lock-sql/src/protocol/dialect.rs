@@ -4,7 +4,6 @@
 //! only if the servers need different exchanges: PostgreSQL binds arrays, returns changed rows and notifies, while
 //! MySQL does none of these.
 
-use std::num::NonZeroUsize;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
@@ -68,11 +67,6 @@ pub trait Dialect: Send + Sync + 'static {
         async { Ok(()) }
     }
 
-    /// Returns how many calls for run records may be in flight, unless concurrent statements share a round trip.
-    fn max_concurrent_run_calls(&self) -> Option<NonZeroUsize> {
-        None
-    }
-
     /// Returns the access to the queue table.
     fn queue(&self) -> &Queue<Self::Statement>;
 
@@ -122,6 +116,16 @@ pub trait Waits: Dialect {
     /// Waits until `holder` may have left the queue since [`watch_departures`](Waits::watch_departures).
     /// Returns true if it has had an exclusive lease since, which has ended. `ahead` counts the entries before the claim.
     fn departure(&self, _claim: &Claim, _holder: &str, _ahead: u64) -> impl Future<Output = Result<bool>> + Send {
+        std::future::pending()
+    }
+
+    /// Lowers the number of claims like this one that write their queue entries for one name at a time.
+    fn max_entering(_claim: &Claim) -> usize {
+        usize::MAX
+    }
+
+    /// Completes if the store learns that the queue admits this polling claim, which then need not wait for its poll.
+    fn until_admitted(&self, _claim: &Claim) -> impl Future<Output = ()> + Send {
         std::future::pending()
     }
 

@@ -85,14 +85,33 @@ impl QueuePosition {
             // The entries that were not read may have any limit.
             return false;
         }
-        let limit = smaller_limit(share.limit().into(), self.least_held);
-        let limit = smaller_limit(limit, self.least_ahead);
-        self.holders + self.ahead < limit
+        self.releases_needed(share) == 0
     }
 
-    /// The number of entries that the claim waits for: zero at the front, and otherwise all those ahead.
+    /// The number of holders, present or ahead in the queue, that must leave before the claim fits.
+    fn releases_needed(&self, share: Share) -> u64 {
+        let limit = smaller_limit(share.limit().into(), self.least_held);
+        let limit = smaller_limit(limit, self.least_ahead);
+        (self.holders + self.ahead + 1).saturating_sub(limit)
+    }
+
+    /// How far the claim is from its turn: zero at the front, and otherwise the releases that it still needs, from one
+    /// up to the number of entries ahead.
+    ///
+    /// For example, 30 of 32 permits are free, and 30 waiters are about to take them. The next one has the rank 1.
     pub(crate) fn rank(&self, share: Share) -> u32 {
-        if self.is_at_front(share) { 0 } else { u32::try_from(self.ahead).unwrap_or(u32::MAX) }
+        if self.is_at_front(share) {
+            return 0;
+        }
+        // The entries that were not read may have any limit.
+        let rank = if self.ahead < MAX_AHEAD { self.releases_needed(share).clamp(1, self.ahead) } else { self.ahead };
+        u32::try_from(rank).unwrap_or(u32::MAX)
+    }
+
+    /// Returns true if the name has shares, and the entries ahead alone would not keep the claim out.
+    pub(crate) fn waits_only_for_shares(&self, share: Share) -> bool {
+        let limit = smaller_limit(share.limit().into(), self.least_ahead);
+        self.is_share && self.ahead < limit.min(MAX_AHEAD)
     }
 
     /// Returns true if at least two others must be served before the claim.
@@ -164,6 +183,26 @@ mod tests {
             let position = QueuePosition { holders, least_held, ahead, least_ahead, ..QueuePosition::default() };
             let found = (position.admits(share), position.is_at_front(share));
             assert_eq!(found, (is_admitted, is_at_front), "{share:?}: {position:?}");
+        }
+    }
+
+    #[test]
+    fn rank_counts_the_releases_that_a_waiter_still_needs() {
+        let permit = Share::Permit(32.try_into().unwrap());
+        for (holders, ahead, least_ahead, share, rank) in [
+            (32, 0, 32, permit, 0),
+            (32, 20, 32, permit, 20),
+            (2, 30, 32, permit, 1),
+            (2, 40, 32, permit, 11),
+            (2, 30, 4, permit, 29),
+            (0, 5, 1, Share::Lock, 5),
+            (1, 5, 1, Share::Lock, 5),
+            (9, 5, 1, Share::Write, 5),
+            (0, 5, 1, Share::Read, 5),
+            (0, MAX_AHEAD, u32::MAX.into(), Share::Read, 128),
+        ] {
+            let position = QueuePosition { holders, ahead, least_ahead: Some(least_ahead), ..QueuePosition::default() };
+            assert_eq!(position.rank(share), rank, "{share:?}: {position:?}");
         }
     }
 }

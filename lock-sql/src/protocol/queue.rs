@@ -4,23 +4,19 @@ use std::time::Duration;
 
 use crate::layout::rows::row_name_of;
 use lock_core::kit::{evicted_waiter, reuses_holder};
-use lock_core::{Claim, Error, ErrorKind, Result, Share};
+use lock_core::{Claim, Result, Share};
 
 use crate::client::Response as _;
 use crate::layout::record::{Description, to_micros};
 use crate::protocol::claim::state;
 use crate::protocol::dialect::{Dialect, Waits};
 use crate::protocol::position::QueuePosition;
+use crate::protocol::queue_access::is_unusable;
 
 /// One new entry in this many prunes the table.
 const PRUNE_ONE_IN: u128 = 251;
 /// How long a lapsed entry keeps its place, unless a later waiter is served.
 const KEEP_LAPSED: Duration = Duration::from_secs(600);
-
-/// Returns true if `error` can mean that the queue table, or a privilege on it, is gone.
-pub(crate) fn is_unusable(error: &Error) -> bool {
-    matches!(error.kind(), ErrorKind::InvalidConfig | ErrorKind::Denied)
-}
 
 /// Runs a statement, unless the queue table is unusable.
 async fn run_if_usable<D: Dialect>(dialect: &D, statement: &D::Statement, values: &[D::Value]) -> Result<()> {

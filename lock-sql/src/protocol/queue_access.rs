@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::layout::rows::row_name_of;
 use lock_core::kit::{WEAKENED_EVENT, locked};
-use lock_core::{Claim, Error};
+use lock_core::{Claim, Error, ErrorKind, Result};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -51,11 +51,28 @@ impl<S> Queue<S> {
         }
     }
 
+    /// Makes a call, and tells it whether to use the table. If that turns out to be unusable, it repeats the call
+    /// without it.
+    pub async fn if_usable<T, F>(&self, store: &'static str, mut call: impl FnMut(bool) -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let uses_table = self.is_usable();
+        let error = match call(uses_table).await {
+            Err(error) if uses_table && is_unusable(&error) => error,
+            outcome => return outcome,
+        };
+        // If this fails too, the queue was not the cause.
+        let output = call(false).await?;
+        self.suspend(store, &error);
+        Ok(output)
+    }
+
     pub(crate) fn is_usable(&self) -> bool {
         self.is_enabled && locked(&self.suspended_until).is_none_or(|until| Instant::now() >= until)
     }
 
-    pub(crate) fn suspend(&self, store: &'static str, error: &Error) {
+    fn suspend(&self, store: &'static str, error: &Error) {
         if locked(&self.suspended_until).replace(Instant::now() + SUSPENSION).is_none() {
             tracing::warn!(name: WEAKENED_EVENT, target: "leasehold", store, %error,
                 "the queue table is unusable, so waiters are unordered");
@@ -71,6 +88,11 @@ impl<S> Queue<S> {
         *count += 1;
         Entering { counts: &self.entering, name, is_excess: is_busy || *count > limit }
     }
+}
+
+/// Returns true if `error` can mean that the queue table, or a privilege on it, is gone.
+pub(crate) fn is_unusable(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::InvalidConfig | ErrorKind::Denied)
 }
 
 pub(crate) struct Entering<'a> {

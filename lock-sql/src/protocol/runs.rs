@@ -7,19 +7,18 @@ use crate::protocol::dialect::Dialect;
 
 /// Reads a job's run record.
 pub async fn read_runs<D: Dialect>(dialect: &D, name: &LockName) -> Result<Option<StoredRuns>> {
-    let mut statements = &dialect.statements().read_runs[..];
-    if !dialect.may_write_runs() {
-        // The later statements confirm a write, which this user cannot have made, and may need its privileges.
-        statements = &statements[..1];
-    }
     let mut record = None;
-    for statement in statements {
+    for statement in &dialect.statements().read_runs {
         let reply = match dialect.run(statement, &[name.to_string().into()]).await {
             Err(error) if is_table_missing(dialect, &error) => return Ok(None),
             reply => reply?,
         };
         let Some(row) = reply.rows().next() else { return Ok(None) };
         record = Some(StoredRuns::new(reply.text(row, "value").ok_or_else(|| reply.unexpected())?));
+        // The next statement confirms a write. A user who cannot have made one may lack the privileges for that.
+        if !reply.may_be_unconfirmed() || !dialect.may_write_runs() {
+            break;
+        }
     }
     Ok(record)
 }

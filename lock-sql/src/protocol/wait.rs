@@ -6,7 +6,7 @@
 use std::future::pending;
 use std::time::Duration;
 
-use lock_core::{Claim, Contention, HeldBy, LockName, PollInterval, Result, Share};
+use lock_core::{Claim, Contention, HeldBy, LockName, PollInterval, Result};
 use tokio::time::sleep;
 
 use crate::protocol::claim::{Position, WaitOutcome, state};
@@ -63,7 +63,11 @@ async fn wait_at<D: Waits>(dialect: &D, claim: &Claim, held: &Contention, positi
         None => return dialect.wait(claim, held, Obstacle::Lease).await,
     };
     let has_turn = if !dialect.listen().await {
-        poll(dialect, claim, held, &position).await.map(|()| true)
+        tokio::select! {
+            biased;
+            () = dialect.until_admitted(claim) => Ok(true),
+            polled = poll(dialect, claim, held, &position) => polled.map(|()| true),
+        }
     } else if position.is_at_front(claim.share()) {
         dialect.wait(claim, held, position.obstacle()).await.map(|()| true)
     } else {
@@ -88,9 +92,10 @@ async fn poll<D: Waits>(dialect: &D, claim: &Claim, held: &Contention, first: &Q
     let queue = dialect.queue();
     let share = claim.share();
     let interval = PollInterval::new(SHORTEST_PAUSE, queue.poll_interval);
-    let mut rank = first.rank(share);
+    let mut position = first.clone();
     let mut fast_poller = None;
     loop {
+        let rank = position.rank(share);
         let pause = state::<D>(claim).poll.next_pause(rank, interval);
         if rank == 0 {
             if fast_poller.is_none() {
@@ -109,11 +114,10 @@ async fn poll<D: Waits>(dialect: &D, claim: &Claim, held: &Contention, first: &Q
         } else {
             None
         };
-        let position = poll_position(dialect, claim, share).await?;
+        position = poll_position(dialect, claim, &position).await?;
         if position.admits(share) || position.is_evicted {
             return Ok(());
         }
-        rank = position.rank(share);
         // Recorded after each poll, because the wait is dropped when it is time to refresh the entry.
         let mut state = state::<D>(claim);
         if !position.is_distant(share) {
@@ -124,11 +128,18 @@ async fn poll<D: Waits>(dialect: &D, claim: &Claim, held: &Contention, first: &Q
 }
 
 /// Reads the claim's position. Shares can only keep it out, so they are not read while something else already does.
-async fn poll_position<D: Waits>(dialect: &D, claim: &Claim, share: Share) -> Result<QueuePosition> {
+async fn poll_position<D: Waits>(dialect: &D, claim: &Claim, last: &QueuePosition) -> Result<QueuePosition> {
     let statements = &dialect.queue().statements;
-    let position = look(dialect, &statements.look_ahead, claim).await?;
-    if position.may_be_shared && position.admits(share) {
-        return look(dialect, &statements.look, claim).await;
+    if !last.waits_only_for_shares(claim.share()) {
+        let mut position = look(dialect, &statements.look_ahead, claim).await?;
+        if !position.may_be_shared {
+            return Ok(position);
+        }
+        if !position.admits(claim.share()) {
+            // The last count is the best estimate for the rank.
+            position.holders = last.holders;
+            return Ok(position);
+        }
     }
-    Ok(position)
+    look(dialect, &statements.look, claim).await
 }

@@ -45,6 +45,13 @@ impl PgBouncer {
         PgBouncer::start_with(server, "auth_type = scram-sha-256\n")
     }
 
+    /// Like [`start`](PgBouncer::start), but it accepts only TLS, with the certificate and key in these files.
+    #[track_caller]
+    pub fn start_requiring_tls(server: &PostgresServer, certificate: &str, key: &str) -> PgBouncer {
+        let files = format!("client_tls_cert_file = {certificate}\nclient_tls_key_file = {key}\n");
+        PgBouncer::start_with(server, &format!("client_tls_sslmode = require\n{files}"))
+    }
+
     #[track_caller]
     fn start_with(server: &PostgresServer, settings: &str) -> PgBouncer {
         let folder = new_folder();

@@ -48,7 +48,7 @@ pub fn page(run: &Run) -> String {
 }
 
 /// Replaces each placeholder in the template with its part. A placeholder inside a part, such as in a store's path,
-/// stays text.
+/// stays text. Setting up a template engine would take more code than this and [`escape`].
 fn fill(template: &str, parts: &[(&str, String)]) -> String {
     let Some(((placeholder, part), others)) = parts.split_first() else { return template.to_owned() };
     template.split(placeholder).map(|piece| fill(piece, others)).collect::<Vec<_>>().join(part)

@@ -16,6 +16,7 @@ use crate::config::ZkConfig;
 use crate::error::{CallResult, Reply as _};
 use crate::layout::keys::Layout;
 use crate::protocol::Context;
+use crate::protocol::leftovers::Leftovers;
 use crate::protocol::realm::RealmNode;
 
 /// Loads or creates the realm, and returns the ACL for new nodes.
@@ -108,6 +109,7 @@ pub(crate) fn connect(config: ZkConfig, clock: &Clock) -> BoxFuture<'_, Result<(
             server_time: ServerTime::default(),
             lacks_ttl_nodes: Arc::default(),
             latest_zxid: Arc::default(),
+            leftovers: Leftovers::new(clock),
         };
         Ok((context, ensemble))
     })

@@ -37,7 +37,7 @@ pub(crate) async fn list_all(cx: &Context, timeout: Duration) -> Result<Listing>
 }
 
 /// Returns the names that have a node, in order. A lock and a semaphore with the same name share it.
-async fn names_after(cx: &Context, after: Option<&LockName>) -> Result<Vec<LockName>> {
+pub(super) async fn names_after(cx: &Context, after: Option<&LockName>) -> Result<Vec<LockName>> {
     let base = cx.layout.base().to_owned();
     let nodes = cx.client.read(|client| children(client, base, true, "listing")).await?;
     Ok(cx.layout.names_after(&nodes, after))

@@ -6,3 +6,4 @@ pub(crate) mod guarantees;
 pub(crate) mod init;
 pub(crate) mod inspect;
 pub(crate) mod list;
+pub(crate) mod prune;

@@ -55,6 +55,15 @@ pub(crate) struct NodeSpec {
     pub(crate) acls: Acls<'static>,
     /// Whether to create the parent too.
     pub(crate) lacks_dir: bool,
+    /// The parent's parent, if it is to be created together with the parent. Such a node is never batched.
+    pub(crate) outer_dir: Option<String>,
+}
+
+/// A container that was created for a node. Its `czxid` tells it from a later one with the same path.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Container {
+    pub(crate) path: String,
+    pub(crate) czxid: i64,
 }
 
 /// A node that was just created.
@@ -66,6 +75,7 @@ pub(crate) struct NewNode {
     pub(crate) session: i64,
     /// The parent was created in the same transaction, so it has no other child.
     pub(crate) has_new_dir: bool,
+    pub(crate) containers: Vec<Container>,
 }
 
 /// The new node, or `None` for a delete.
@@ -217,7 +227,7 @@ fn transaction<'c>(
     let mut transaction = client.new_multi_writer();
     for pending in batch {
         match &pending.op {
-            Write::Create(NodeSpec { dir, path, data, acls, lacks_dir }) => {
+            Write::Create(NodeSpec { dir, path, data, acls, lacks_dir, .. }) => {
                 if *lacks_dir {
                     transaction.add_create(dir, &[], &CreateMode::Container.with_acls(*acls))?;
                 }
@@ -234,20 +244,29 @@ impl NodeSpec {
     /// Creates the node outside a transaction, after its parent if that is missing.
     pub(crate) async fn create(&self, client: &ZkClient) -> Result<NewNode, ZkError> {
         let container = CreateMode::Container.with_acls(self.acls);
-        let dir = self.lacks_dir.then(|| client.create(&self.dir, &[], &container));
+        let mut dirs = Vec::new();
+        if self.lacks_dir {
+            for path in self.outer_dir.iter().chain([&self.dir]) {
+                dirs.push((path, client.create(path, &[], &container)));
+            }
+        }
         let mode = CreateMode::EphemeralSequential.with_acls(self.acls);
         let created = client.create(&self.path, &self.data, &mode).await;
-        if let Some(dir) = dir {
+        let mut containers = Vec::new();
+        for (path, reply) in dirs {
             // Another client may have created it. If it is still missing, the child's reply says so.
-            _ = dir.await;
+            if let Ok((stat, _)) = reply.await {
+                containers.push(Container { path: path.clone(), czxid: stat.czxid });
+            }
         }
         let (stat, sequence) = created?;
-        Ok(self.created(&sequence.to_string(), sequence.into_i64(), stat.czxid, stat.ephemeral_owner))
+        let new = self.created(&sequence.to_string(), sequence.into_i64(), stat.czxid, stat.ephemeral_owner);
+        Ok(NewNode { containers, ..new })
     }
 
     fn created(&self, digits: &str, number: i64, czxid: i64, session: i64) -> NewNode {
         let name = [self.path.rsplit('/').next().unwrap_or_default(), digits].concat();
-        NewNode { name, number, czxid, session, has_new_dir: false }
+        NewNode { name, number, czxid, session, has_new_dir: false, containers: Vec::new() }
     }
 }
 
@@ -282,8 +301,12 @@ impl Write {
             && let Some(digits) = path.strip_prefix(&node.path)
             && let Ok(number) = digits.parse()
         {
-            let new = node.created(digits, number, zxid, session);
-            return Ok(Some(NewNode { has_new_dir: node.lacks_dir, ..new }));
+            let mut new = node.created(digits, number, zxid, session);
+            if node.lacks_dir {
+                new.has_new_dir = true;
+                new.containers.push(Container { path: node.dir.clone(), czxid: zxid });
+            }
+            return Ok(Some(new));
         }
         Err(ZkError::UnexpectedError(format!("unexpected response to a create request: {result:?}")))
     }

@@ -145,6 +145,9 @@ impl Dialer {
                 tokio::time::sleep(backoff.next_jittered()).await;
                 continue;
             }
+            if failed.error.kind() == ErrorKind::Denied && matches!(self.config.login, Some(Login::Sasl(..))) {
+                return Err(explain_sasl_refusal(failed));
+            }
             // The client does not say why a handshake failed.
             let why = match self.config.tls {
                 _ if failed.error.kind() != ErrorKind::Unavailable => return Err(failed),
@@ -201,6 +204,16 @@ impl Dialer {
         let text = format!("cannot open a ZooKeeper session at {servers}: {why}{failures}");
         Error::refused(ErrorKind::Unavailable, text).into()
     }
+}
+
+/// A server that does not offer DIGEST-MD5 answers as it does to a wrong password.
+fn explain_sasl_refusal(failed: CallError) -> CallError {
+    let text = format!(
+        "{}; check the user and password; recent servers also refuse DIGEST-MD5 unless they run with \
+         -Dzookeeper.fips-mode=false",
+        failed.error
+    );
+    CallError { error: Error::refused(ErrorKind::Denied, text).with_causes_of(&failed.error), ..failed }
 }
 
 fn with_login(connector: Connector, login: Option<Login>) -> Connector {

@@ -51,7 +51,7 @@ impl Layout {
     }
 
     /// The path of this lock's node.
-    fn lock_path(&self, name: &LockName) -> String {
+    pub(crate) fn lock_path(&self, name: &LockName) -> String {
         format!("{}/{}", self.base, self.encode(name))
     }
 
@@ -131,6 +131,11 @@ impl QueueDir {
     /// The parent of vacancies. Curator counts every child of `leases` as a permit, so a permit's vacancy is
     /// kept with the locks.
     pub(crate) fn vacancies_path(&self) -> &str {
+        self.lock_path()
+    }
+
+    /// The path of the name's lock node, which is this directory or its parent.
+    pub(crate) fn lock_path(&self) -> &str {
         match self.space {
             Space::Locks => &self.path,
             Space::Permits => &self.path[..self.path.len() - LEASES_NODE.len() - 1],

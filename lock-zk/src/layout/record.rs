@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_core::{Claim, Error, Holder, HolderInfo, kit};
+use lock_core::{Claim, Error, Holder, HolderInfo, Share, kit};
 use serde::{Deserialize, Serialize};
 use zookeeper_client::Stat;
 
@@ -10,6 +10,11 @@ use super::entry_name::{EntryName, Form};
 
 /// What Curator's `Revoker` writes into a node to ask its holder for the lock.
 const CURATOR_REVOKE: &[u8] = b"__REVOKE__";
+
+/// The default `jute.maxbuffer`. Clients cannot read that setting.
+const MAX_REQUEST_BYTES: usize = (1 << 20) - 1;
+/// Room for a request's headers, node names and ACL.
+const REQUEST_OVERHEAD_BYTES: usize = 2048;
 
 /// The record in a holder's node. Curator writes its host's address instead. Mutual exclusion never depends on it.
 pub(crate) type HolderRecord = kit::HolderRecord<Extra>;
@@ -41,6 +46,30 @@ impl Extra {
 pub(crate) fn claim_record(claim: &Claim, ttl: Duration, since: Option<u64>, token: Option<i64>) -> HolderRecord {
     let value = claim.value().map(|value| value.to_vec());
     HolderRecord::of(claim, since, Extra { value, token, ..Extra::of(ttl) })
+}
+
+/// Returns the form and the data of the node with which a claim enters a queue.
+pub(crate) fn entry_data(claim: &Claim, ttl: Duration, since: Option<u64>) -> (Form, Vec<u8>) {
+    match claim.value() {
+        // Curator's `LeaderSelector` expects the bare value.
+        Some(value) if claim.share() == Share::Lock => (Form::Value(ttl), value.to_vec()),
+        _ => (Form::Record, claim_record(claim, ttl, since, None).encode()),
+    }
+}
+
+/// Refuses data that is too large for a node in the directory `dir`. A server would close the connection, which looks
+/// like an outage and interrupts the session's other calls.
+pub(crate) fn check_size(dir: &str, data: &[u8]) -> Result<(), Error> {
+    // A request that replaces a node has two paths.
+    let limit = MAX_REQUEST_BYTES.saturating_sub(REQUEST_OVERHEAD_BYTES + 2 * dir.len());
+    if data.len() <= limit {
+        return Ok(());
+    }
+    Err(Error::invalid_config(format!(
+        "a value that takes {} bytes in ZooKeeper exceeds the limit of {limit} bytes, just under 1 MiB; use a smaller \
+         one, such as an address",
+        data.len()
+    )))
 }
 
 /// Encodes the record of a node that keeps a name blocked for `time`. No claim has the holder `nobody`.

@@ -8,6 +8,7 @@ use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 use zookeeper_client::Client as ZkClient;
 
 use super::last_entries::EntryEnd;
+use super::leftovers::NameUse;
 use super::queue::{read_entry, read_queue};
 use super::session::{Reservation, ZkSession};
 use super::uncontended::SoleEntry;
@@ -25,6 +26,8 @@ pub(super) struct ClaimState {
     changes: OnceLock<Arc<AsyncMutex<()>>>,
     /// Locked during a request. A late duplicate that races with a retry would otherwise create a second node.
     pub(super) request: AsyncMutex<()>,
+    /// Set when the claim first enters the queue.
+    pub(super) name_use: OnceLock<NameUse>,
 }
 
 impl ClaimState {

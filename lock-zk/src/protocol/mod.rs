@@ -2,8 +2,10 @@
 
 pub(crate) mod acquire;
 mod claim;
+mod cleaner;
 pub(crate) mod convert;
 mod last_entries;
+pub(crate) mod leftovers;
 pub(crate) mod publish;
 pub(crate) mod queue;
 pub(crate) mod realm;
@@ -25,6 +27,7 @@ use lock_core::{Claim, Clock, Error, FencingToken, HeldBy, Lease, Result, Retent
 use zookeeper_client::Acls;
 
 use self::claim::QueueEntry;
+use self::leftovers::Leftovers;
 use self::realm::RealmNode;
 use self::session::ZkSession;
 use crate::client::Client;
@@ -48,6 +51,7 @@ pub(crate) struct Context {
     pub(crate) lacks_ttl_nodes: Arc<AtomicBool>,
     /// The greatest transaction id that any session has seen.
     pub(crate) latest_zxid: Arc<AtomicI64>,
+    pub(crate) leftovers: Arc<Leftovers>,
 }
 
 impl Context {

@@ -13,7 +13,7 @@ use crate::error::{CallResult, Reply as _};
 use crate::layout::entry_name::Form;
 use crate::layout::keys::QueueDir;
 use crate::layout::queue::Queue;
-use crate::layout::record::{ListedEntry, claim_record};
+use crate::layout::record::{ListedEntry, check_size, claim_record};
 
 /// Replaces the value of the claim's lease. Returns `false` if it does not hold the name.
 pub(crate) async fn publish(claim: &Claim, value: &[u8]) -> Result<bool> {
@@ -32,6 +32,7 @@ pub(crate) async fn publish(claim: &Claim, value: &[u8]) -> Result<bool> {
             record.extra.value = Some(data);
             data = record.encode();
         }
+        check_size(&entry.dir.path, &data)?;
         // The name is never reused, so the claim holds the lock as long as the node exists.
         let written = client.set_data(&entry.dir.entry_path(&name), &data, None).await;
         Ok(written.or_missing().writing("publishing a value")?.is_some())

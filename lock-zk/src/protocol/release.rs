@@ -15,27 +15,33 @@
 //! 4. A handover lets the session's next waiter skip reading the queue. So it is announced only if this release deleted
 //!    the only node of an exclusive holder, and left no vacancy.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use lock_core::{Claim, Holder, ReleaseOutcome, Result};
 use zookeeper_client::Client as ZkClient;
 
-use super::Context;
 use super::claim::{ClaimState, QueueEntry};
 use super::queue::read_queue;
 use super::vacancy::Vacancy;
+use super::{Context, cleaner};
 use crate::client::batch::Write;
 use crate::client::nodes::delete_node;
 use crate::error::{CallResult, Reply as _};
 use crate::layout::keys::QueueDir;
 
 /// Releases the claim's lock, or withdraws it from the queue. A held name stays blocked for `linger`.
-pub(crate) async fn release(cx: &Context, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
+pub(crate) async fn release(cx: &Arc<Context>, claim: &Claim, linger: Duration) -> Result<ReleaseOutcome> {
     let _unchanged = ClaimState::of(claim).keep_unchanged().await;
     let Some(entry) = QueueEntry::of(claim) else { return Ok(ReleaseOutcome::NotHeld) };
     let must_linger = !linger.is_zero() && entry.granted;
     let vacancy = if must_linger { Some(Vacancy::after(cx, claim, linger)) } else { None };
+    // Recorded first, because the vacancy may be created even if the reply is lost.
+    if must_linger && let Some(name_use) = ClaimState::of(claim).name_use.get() {
+        name_use.add_hold(linger);
+    }
+    cleaner::start_if_needed(cx, must_linger);
     entry.end.begin();
     let withdrawn = withdraw(cx, claim, &entry, vacancy).await;
     if let Err(failed) = &withdrawn

@@ -2,17 +2,20 @@
 //!
 //! A vacancy's node belongs to no session, because the process that creates it may exit. Its data contains its
 //! duration, and any client that sees it after that deletes it. Servers with TTL nodes delete it themselves.
+//! For a name that nobody uses again, that takes a [`sweep`].
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::BoxFuture;
-use lock_core::{Claim, ErrorKind, Holder, Result};
+use lock_core::{Claim, ErrorKind, Holder, Result, Space};
 use zookeeper_client::{Acls, Client as ZkClient, CreateMode, Error as ZkError};
 
 use super::Context;
 use super::queue::{read_entries, read_queue};
+use crate::client::bulk::{delete_nodes, list_nodes, read_nodes};
 use crate::client::nodes::{delete_node, replace_node};
 use crate::error::{CallResult, Reply as _};
 use crate::layout::entry_name::{EntryName, Form};
@@ -137,4 +140,48 @@ fn delete_ended<'a>(cx: &'a Context, dir: &'a QueueDir, queue: &'a Queue) -> Box
         let stays = |entry: &&EntryName| entry.form != Form::Vacancy || left.contains(entry);
         Ok(Queue { entries: queue.entries.iter().filter(stays).cloned().collect(), vacant_for })
     })
+}
+
+/// The result of a [`sweep`].
+#[derive(Default)]
+pub(crate) struct Swept {
+    pub(crate) deleted: u64,
+    /// The lock nodes with a vacancy that has not ended.
+    pub(super) blocked: HashSet<String>,
+}
+
+/// Deletes the ended vacancies below these lock nodes, of both spaces, in batches.
+pub(crate) async fn sweep(cx: &Context, lock_paths: &[String]) -> Result<Swept> {
+    let mut vacancies = Vec::new();
+    for (lock_path, children) in list_nodes(&cx.client, lock_paths).await? {
+        for node in children {
+            let parse = |space| EntryName::parse(node.clone(), space).filter(|name| name.form == Form::Vacancy);
+            if let Some(name) = parse(Space::Locks).or_else(|| parse(Space::Permits)) {
+                vacancies.push((lock_path.clone(), name));
+            }
+        }
+    }
+    let mut swept = Swept::default();
+    if vacancies.is_empty() {
+        // Reading the servers' time would take a write.
+        return Ok(swept);
+    }
+    let paths: Vec<_> = vacancies.iter().map(|(lock_path, name)| format!("{lock_path}/{}", name.node)).collect();
+    let mut nodes = read_nodes(&cx.client, &paths).await?;
+    let now = cx.server_now().await?;
+    let mut ended = Vec::new();
+    for ((lock_path, name), path) in vacancies.into_iter().zip(paths) {
+        let Some((data, stat)) = nodes.remove(&path) else { continue };
+        let vacancy = ListedEntry::new(path, &name, data, stat);
+        if vacancy.is_data() {
+            continue;
+        }
+        if vacancy.vacant_for(now).is_zero() {
+            ended.push(vacancy.path);
+        } else {
+            swept.blocked.insert(lock_path);
+        }
+    }
+    swept.deleted = delete_nodes(&cx.client, &ended).await?.len() as u64;
+    Ok(swept)
 }

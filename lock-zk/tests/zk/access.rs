@@ -2,8 +2,9 @@
 
 use lock_core::{Clock, ErrorKind, Locks, Registry, Result, Severity};
 use lock_testkit::fixture::create_ca;
-use lock_testkit::{ZooKeeper, eventually, free_port};
+use lock_testkit::{Release, ZooKeeper, eventually, free_port};
 use lock_zk::ZkDriver;
+use tempfile::TempDir;
 use zookeeper_client::{Acls, CreateMode, Error as Failure};
 
 use crate::fixture::{client, nodes, secs};
@@ -115,16 +116,23 @@ async fn user_nodes_are_private_and_password_is_hidden() {
     guard.release().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn sasl_accepts_only_known_users() {
+/// The property without which current servers refuse DIGEST-MD5.
+const WITHOUT_FIPS: &str = "zookeeper.fips-mode=false";
+
+/// Starts a server that knows the SASL user `app`. The directory has its logins.
+fn start_with_sasl(properties: &[&str]) -> (ZooKeeper, TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let logins = dir.path().join("jaas.conf");
     let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
     std::fs::write(&logins, format!("Server {{ {module} user_app=\"s3cret\"; }};")).unwrap();
-    let zookeeper = ZooKeeper::start_configured(
-        &["authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider"],
-        &[&format!("java.security.auth.login.config={}", logins.display())],
-    );
+    let logins = format!("java.security.auth.login.config={}", logins.display());
+    let provider = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
+    (ZooKeeper::start_configured(&[provider], &[&[logins.as_str()], properties].concat()), dir)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sasl_accepts_only_known_users() {
+    let (zookeeper, _logins) = start_with_sasl(&[WITHOUT_FIPS]);
     let endpoint = &zookeeper.endpoints()[0];
     let locks = open(&format!("zk://app:s3cret@{endpoint}/app?tick=500ms&auth=sasl")).await.unwrap();
     assert_closed_to_others(&zookeeper, &locks).await;
@@ -132,6 +140,17 @@ async fn sasl_accepts_only_known_users() {
     let error = open(&format!("zk://app:wr0ng@{endpoint}/app?tick=500ms&auth=sasl")).await.unwrap_err();
     assert!(matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Denied), "{error:?}");
     assert!(!format!("{error:?}").contains("wr0ng"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "full tier"]
+async fn sasl_refusal_of_a_current_server_names_the_remedy() {
+    let url = |zookeeper: &ZooKeeper| format!("zk://app:s3cret@{}/app?tick=500ms&auth=sasl", zookeeper.endpoints()[0]);
+    let (zookeeper, _logins) = Release::ZooKeeper39.select(|| start_with_sasl(&[]));
+    let error = open(&url(&zookeeper)).await.unwrap_err();
+    assert!(error.kind() == ErrorKind::Denied && error.to_string().contains(WITHOUT_FIPS), "{error}");
+    let (zookeeper, _logins) = Release::ZooKeeper39.select(|| start_with_sasl(&[WITHOUT_FIPS]));
+    open(&url(&zookeeper)).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use lock_core::{BreakMode, Claim, Clock, ErrorKind, Holder, LockName, LockStore, Locks};
-use lock_testkit::{ZooKeeper, bounded};
+use lock_testkit::{ZooKeeper, bounded, equal, eventually};
 use lock_zk::{ZkConfig, ZkStore};
 use zookeeper_client::{Acls, CreateMode};
 
-use crate::fixture::{client, config, locks, nodes, open_url, secs, session_of, shared_server, unique_name};
+use crate::fixture::{
+    client, config, locks, nodes, open_url, secs, session_of, shared_server, shared_server_proxy, through, unique_name,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fixed_lease_or_delay_above_the_session_limit_is_refused() {
@@ -82,4 +84,37 @@ async fn released_locks_free_space_in_their_session() {
         locks.lock("job").acquire().await.unwrap().release().await.unwrap();
     }
     assert_eq!(client.list_children(&format!("{prefix}/%sessions")).await.unwrap().len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn oversized_value_is_refused_without_losing_the_connection() {
+    const MIB: usize = 1 << 20;
+    let proxy = shared_server_proxy();
+    let locks = locks(through(&proxy), secs(60)).await;
+    let election = locks.election(unique_name("large"));
+    let largest = vec![b'x'; MIB - 4096];
+    let leader = election.campaign(&largest).await.unwrap();
+    let connections = proxy.attempts();
+
+    let oversized = vec![b'x'; MIB];
+    let campaign = locks.election(unique_name("oversized")).try_campaign(&oversized).await;
+    for error in [campaign.unwrap_err(), leader.proclaim(&oversized).await.unwrap_err()] {
+        assert!(error.kind() == ErrorKind::InvalidConfig && error.to_string().contains("1 MiB"), "{error}");
+    }
+    assert!(election.leader().await.unwrap().unwrap().value == Some(largest), "the value has changed");
+    leader.resign().await.unwrap();
+    assert_eq!(proxy.attempts(), connections);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn value_that_outgrows_its_record_is_refused_before_a_long_wait() {
+    let zookeeper = ZooKeeper::start_configured(&["maxSessionTimeout=600000"], &[]);
+    let election = locks(zookeeper.endpoints(), secs(300)).await.election("large");
+    // With this TTL, a candidate that has waited stores its value as JSON numbers.
+    let value = vec![b'x'; 300_000];
+    let _leader = election.campaign(&value).await.unwrap();
+    let error = bounded("the refusal", election.campaign(&value)).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{error}");
+    let client = client(&zookeeper).await;
+    eventually("the candidate's withdrawal", async || equal(nodes(&client, "large").await.len(), 1)).await;
 }

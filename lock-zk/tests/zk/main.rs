@@ -16,6 +16,7 @@ mod fence_condition;
 mod fixture;
 mod kazoo;
 mod layout;
+mod leftovers;
 mod limits;
 mod linger;
 mod long_waits;

@@ -12,10 +12,15 @@ const STUBBORN_STEP: &str = "trap 'echo TERM >> signals' TERM; echo $$ > step; w
 
 /// Runs a script under the lock `demo`, with the handling of SIGHUP that this option of `env` sets.
 fn run(sandbox: &Sandbox, hangup: &str, script: &str) -> Running {
+    run_under(sandbox, &[hangup], script)
+}
+
+/// Like [`run`], with these arguments of `env` before the program.
+fn run_under(sandbox: &Sandbox, wrapper: &[&str], script: &str) -> Running {
     std::fs::write(sandbox.path("stubborn"), STUBBORN_STEP).unwrap();
     let program = env!("CARGO_BIN_EXE_leasehold");
     let mut command = Command::new("env");
-    command.args([hangup, program, "run", "--ttl", "5m", "--grace", "1s", "demo", "sh", "-c", script]);
+    command.args(wrapper).args([program, "run", "--ttl", "5m", "--grace", "1s", "demo", "sh", "-c", script]);
     command.current_dir(sandbox.path("")).env("LEASEHOLD", program).env("LEASEHOLD_STORE", sandbox.store());
     let log = std::fs::File::create(sandbox.path("log")).unwrap();
     Running::spawn_with_stderr(command.stdin(Stdio::null()), log.into())
@@ -43,6 +48,18 @@ fn command_of_a_nested_run_gets_one_sigterm_and_ends_under_the_outer_lock() {
     let step = Job::in_file(&sandbox, "step");
     assert_eq!(running.end().code, Some(3));
     assert!(!step.is_running(), "the step outlived the outer lock");
+    assert!(sandbox.read("signals").lines().count() <= 1, "{}", sandbox.read("signals"));
+}
+
+#[test]
+fn killing_a_nested_run_slowly_sends_no_second_sigterm() {
+    let sandbox = Sandbox::new();
+    let nested = "\"$LEASEHOLD\" run --ttl 1h --grace 10m inner sh stubborn";
+    // The delay lets each process react to the death of the one before it.
+    let slow_signals = "--inject=kill,pidfd_send_signal:delay_exit=60000";
+    let wrapper =
+        ["--default-signal=HUP", "strace", "-f", "-o/dev/null", "--trace=kill,pidfd_send_signal", slow_signals];
+    assert_eq!(run_under(&sandbox, &wrapper, &failing_after(nested)).end().code, Some(3));
     assert!(sandbox.read("signals").lines().count() <= 1, "{}", sandbox.read("signals"));
 }
 

@@ -57,3 +57,16 @@ fn handler_of_the_script_runs_once_a_command_has_started() {
     screen.end();
     assert_eq!(sandbox.read("code"), "130\n");
 }
+
+#[cfg(feature = "serve")]
+#[test]
+fn script_continues_after_serve() {
+    let sandbox = Sandbox::new();
+    assert_eq!(sandbox.exec(&["run", "demo", "true"]).code, Some(0));
+    let script = "\"$LEASEHOLD\" serve --listen 127.0.0.1:0; echo $? > code";
+    let mut screen = Screen::run(&sandbox, "bash", &["-c", script]);
+    screen.shows("serving");
+    screen.press(CTRL_C);
+    screen.end();
+    assert_eq!(sandbox.read("code"), "0\n");
+}

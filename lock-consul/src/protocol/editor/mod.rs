@@ -10,6 +10,8 @@
 //! 2. It removes A from that snapshot, and adds C. D no longer fits, so its request is told to read again.
 //! 3. One transaction deletes A's key, locks C's key and swaps the document.
 //!
+//! The transaction also serves the [offers](super::offer) of clients that keep losing the race against it.
+//!
 //! Invariants:
 //!
 //! 1. A batch is applied whole or not at all, and only if the document is unchanged since it was read. Exclusion
@@ -67,7 +69,7 @@ pub(super) struct Change {
 }
 
 enum ChangeKind {
-    Add(Prepared),
+    Add(Option<Prepared>),
     Remove,
 }
 
@@ -102,7 +104,7 @@ impl Editor {
         self: &Arc<Self>,
         claim: &Claim,
         session: &str,
-        prepared: Prepared,
+        prepared: Option<Prepared>,
     ) -> Result<Outcome<Vec<Pair>>> {
         self.cx.check_realm()?;
         self.submit(claim, session, ChangeKind::Add(prepared)).await
@@ -123,10 +125,10 @@ impl Editor {
     }
 
     /// Writes a batch. Changes with an answer of their own get it and leave `batch`. The result is for the others.
-    async fn write(&self, batch: &mut Vec<Pending>) -> Result<Outcome<Vec<Pair>>> {
+    async fn write(&self, batch: &mut Vec<Pending>, serves_offers: bool) -> Result<Outcome<Vec<Pair>>> {
         let mut ops = match self.prepared_ops(batch) {
             Some(ops) => ops,
-            None => self.read_and_combine(batch).await?,
+            None => self.read_and_combine(batch, serves_offers).await?,
         };
         if batch.is_empty() {
             return Ok(Outcome::Refused(Refusal::Changed));
@@ -161,13 +163,13 @@ impl Editor {
     fn prepared_ops(&self, batch: &[Pending]) -> Option<Vec<KvOp>> {
         let [only] = batch else { return None };
         match &only.op.kind {
-            ChangeKind::Add(prepared) if prepared.version == self.ended_batches() => Some(prepared.ops.clone()),
+            ChangeKind::Add(Some(prepared)) if prepared.version == self.ended_batches() => Some(prepared.ops.clone()),
             ChangeKind::Add(_) | ChangeKind::Remove => None,
         }
     }
 
     /// Returns one transaction for the changes that are possible now. The others are answered, and leave `batch`.
-    async fn read_and_combine(&self, batch: &mut Vec<Pending>) -> Result<Vec<KvOp>> {
+    async fn read_and_combine(&self, batch: &mut Vec<Pending>, serves_offers: bool) -> Result<Vec<KvOp>> {
         let (holders, waiters) = queue::read_name(&self.cx, CALL_KIND, &self.name, Space::Permits).await?;
         let mut draft = Draft::new(holders.semaphore, waiters);
         // Removals come first, because they make room.
@@ -185,6 +187,9 @@ impl Editor {
             } else {
                 pending.reply.send(Ok(Outcome::Refused(otherwise)));
             }
+        }
+        if serves_offers {
+            draft.serve_offers(|session| self.cx.keys.permit_key(&self.name, session));
         }
         Ok(draft.into_ops())
     }
@@ -221,14 +226,20 @@ impl BatchExecutor for Editor {
 
     async fn execute(self: Arc<Self>, batch: Vec<Pending>) {
         let mut parts = vec![batch];
+        let mut serves_offers = true;
         while let Some(mut part) = parts.pop() {
-            let result = self.write(&mut part).await;
+            let result = self.write(&mut part, serves_offers).await;
             self.ended_batches.fetch_add(1, Ordering::Relaxed);
             match result {
                 Ok(outcome) => {
                     for pending in part {
                         pending.reply.send(Ok(outcome.clone()));
                     }
+                }
+                // The offers may have made it too large for this agent.
+                Err(error) if is_rejection(&error) && serves_offers => {
+                    serves_offers = false;
+                    parts.push(part);
                 }
                 // Together they are too large for this agent.
                 Err(error) if is_rejection(&error) && part.len() > 1 => {

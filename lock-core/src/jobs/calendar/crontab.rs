@@ -1,4 +1,6 @@
 //! Cron expressions, read as crontab(5) reads them.
+//!
+//! croner alone runs some at other times, such as `0 0 */2 * 1`, and a stored schedule must keep its meaning.
 
 use croner::parser::{CronParser, FixedTimeRule, Year};
 use croner::{Cron, Weekday};

@@ -56,27 +56,42 @@ impl Observation<'_> {
     }
 
     /// True if the run of the current period is late only because a lock is held.
+    ///
+    /// Say an hourly job's run of 9:00 lasts until 10:20. The run of 10:00 is then waiting, and not missed, until it
+    /// starts at 10:20.
     pub(super) fn is_waiting(&self, definition: &Definition, due: &DueRun) -> bool {
-        let has_waiter = definition.waiting_until_ms > Some(record::unix_millis(self.now));
-        // A loop that is busy with its previous run has not started this one, and so has not noted that it waits.
-        let was_just_blocking = |run: &RunRecord| {
+        if due.state != JobState::Missed {
+            return false;
+        }
+        // A start that waits for the lock notes that in the definition.
+        if definition.waiting_until_ms > Some(record::unix_millis(self.now)) {
+            return true;
+        }
+        // A loop that is busy with its previous run has not started this one, and so has noted nothing.
+        if self.runs_in_the_way(due).next().is_some() {
+            return true;
+        }
+        // When that run ends, the loop needs a moment to record the next start.
+        let was_just_in_the_way = |run: &RunRecord| {
             let ended = record::from_unix_millis(run.ended_ms());
             (run.started()..ended).contains(&due.since) && self.now < ended + HANDOVER_TIME
         };
-        let is_next =
-            self.is_blocked(due, &[]) || (due.run.is_none() && self.contents.runs.iter().any(was_just_blocking));
-        due.state == JobState::Missed && (has_waiter || is_next)
+        due.run.is_none() && self.contents.runs.iter().any(was_just_in_the_way)
     }
 
-    /// True for a miss whose cause, a run of any schedule, still holds the lock.
+    /// True for a miss whose cause, a run of any schedule, still holds the lock. The run of a later planned time among
+    /// `due_runs` is no such cause.
     pub(super) fn is_blocked(&self, problem: &DueRun, due_runs: &[DueRun]) -> bool {
         if problem.state != JobState::Missed {
             return false;
         }
         let later: Vec<_> = due_runs.iter().take_while(|due| due.period != problem.period).collect();
-        self.contents.runs.iter().any(|run| {
-            let was_running = run.outcome == RunOutcome::Running && run.started() <= problem.since;
-            was_running && !later.iter().any(|due| due.has_record(run))
-        })
+        self.runs_in_the_way(problem).any(|run| !later.iter().any(|due| due.has_record(run)))
+    }
+
+    /// The runs that had begun when `due` became late, and have not ended.
+    fn runs_in_the_way(&self, due: &DueRun) -> impl Iterator<Item = &RunRecord> {
+        let late_since = due.since;
+        self.contents.runs.iter().filter(move |run| run.outcome == RunOutcome::Running && run.started() <= late_since)
     }
 }

@@ -11,7 +11,7 @@ use super::format::{self, Contents};
 use super::older_versions;
 use super::record::{RunOutcome, RunRecord};
 use crate::contract::{Claim, RunStore, StoredRuns};
-use crate::engine::{Engine, Stage};
+use crate::engine::Engine;
 use crate::locks::Validity;
 use crate::observe::Verb;
 use crate::retry::Retry;
@@ -43,10 +43,9 @@ impl RunLog {
         self.engine.store.run_store().ok_or_else(refusal)
     }
 
-    pub(super) async fn read_stored(&self, stage: Stage) -> Result<Option<StoredRuns>> {
-        let log = self.clone();
-        let read = async move { log.store()?.read_runs(&log.name).await };
-        self.engine.in_turn(stage, Verb::Runs, Box::pin(read)).await
+    pub(super) async fn read_stored(&self) -> Result<Option<StoredRuns>> {
+        self.engine.connected().await?;
+        self.engine.record_call(Box::pin(async { self.store()?.read_runs(&self.name).await })).await
     }
 
     pub(super) async fn replace_stored(
@@ -55,15 +54,14 @@ impl RunLog {
         before: Option<StoredRuns>,
         text: Option<String>,
     ) -> Result<bool> {
-        let log = self.clone();
-        let write = async move {
-            log.store()?.replace_runs(&log.name, holder.as_ref(), before.as_ref(), text.as_deref()).await
-        };
-        self.engine.in_turn(Stage::Write, Verb::Runs, Box::pin(write)).await
+        self.engine.connected().await?;
+        let write =
+            async { self.store()?.replace_runs(&self.name, holder.as_ref(), before.as_ref(), text.as_deref()).await };
+        self.engine.record_call(Box::pin(write)).await
     }
 
     pub(in crate::jobs) async fn read_contents(&self) -> Result<Contents> {
-        let stored = self.read_stored(Stage::Lookup).await?;
+        let stored = self.read_stored().await?;
         self.decode(stored.as_ref())
     }
 
@@ -72,7 +70,7 @@ impl RunLog {
         let mut contents = self.read_contents().await?;
         if let Some(id) = id {
             // Boxed, because it is rare and would enlarge the future of every start.
-            Box::pin(self.look_up(id, &mut contents, Stage::Lookup)).await?;
+            Box::pin(self.look_up(id, &mut contents)).await?;
         }
         Ok(contents)
     }
@@ -99,9 +97,8 @@ impl RunLog {
 
     /// The holders of the job's lock.
     pub(in crate::jobs) async fn holders(&self) -> Result<Vec<HeldBy>> {
-        let log = self.clone();
-        let inspect = async move { log.engine.store.inspect(&log.name, Space::Locks).await };
-        self.engine.in_turn(Stage::Lookup, Verb::Inspect, Box::pin(inspect)).await
+        self.engine.connected().await?;
+        self.engine.bounded(Verb::Inspect, self.engine.store.inspect(&self.name, Space::Locks)).await
     }
 
     /// The contents, with the runs that lost their lock without an outcome shown as abandoned.
@@ -176,13 +173,13 @@ impl RunLog {
         lease: Option<&Validity>,
         change: &mut impl FnMut(&mut Contents) -> T,
     ) -> Result<Update<T>> {
-        let stored = self.read_stored(Stage::ReadForUpdate).await?;
+        let stored = self.read_stored().await?;
         let mut before = self.decode(stored.as_ref())?;
         if let Some(id) = id {
             if !Box::pin(self.move_excess(&mut before)).await? {
                 return Ok(Update::Refused);
             }
-            Box::pin(self.look_up(id, &mut before, Stage::ReadForUpdate)).await?;
+            Box::pin(self.look_up(id, &mut before)).await?;
         }
         let mut contents = before.clone();
         let output = change(&mut contents);

@@ -20,7 +20,6 @@ use super::format::{self, Contents};
 use super::log::RunLog;
 use super::merged;
 use super::overflow_name::{MAX_DEPTH, name_of};
-use crate::engine::Stage;
 use crate::locks::Locks;
 use crate::types::{Error, ErrorKind, LockName, Result};
 
@@ -30,7 +29,7 @@ impl RunLog {
     }
 
     /// Adds what the overflow records know about this ID to `contents`, which were read before.
-    pub(super) async fn look_up(&self, id: &str, contents: &mut Contents, stage: Stage) -> Result<()> {
+    pub(super) async fn look_up(&self, id: &str, contents: &mut Contents) -> Result<()> {
         if !contents.earlier_ids.may_have_overflowed() {
             return Ok(());
         }
@@ -42,7 +41,7 @@ impl RunLog {
         let digest = digest_of(id);
         for depth in 1..=MAX_DEPTH {
             let record = self.overflow_record(name_of(&self.name, digest, depth));
-            let stored = record.read_stored(stage).await.map_err(|error| self.explain_denial(error))?;
+            let stored = record.read_stored().await.map_err(|error| self.explain_denial(error))?;
             let ids = format::decode_stored(&record.name, stored.as_ref())?.earlier_ids;
             if let Some(entry) = ids.get(digest) {
                 contents.earlier_ids.add(entry);
@@ -80,7 +79,7 @@ impl RunLog {
 
     /// Returns the entries for which this overflow record has no room, or `None` if another writer came first.
     async fn try_fill(&self, entries: Vec<Remembered>, last_use_ms: Option<u64>) -> Result<Option<Vec<Remembered>>> {
-        let stored = self.read_stored(Stage::ReadForUpdate).await?;
+        let stored = self.read_stored().await?;
         let before = format::decode_stored(&self.name, stored.as_ref())?;
         let mut contents = before.clone();
         let passed_on = contents.earlier_ids.fill(entries, last_use_ms);

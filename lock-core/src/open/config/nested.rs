@@ -98,10 +98,12 @@ impl Profile {
                  as in quorum:?longest_ttl=5m",
             ));
         }
-        let member_url = |member: &Profile| {
+        let mut members = Vec::new();
+        for (number, member) in (1..).zip(&self.members) {
             let password_file = member.password_file.clone().or_else(|| self.password_file.clone());
-            Profile { password_file, ..member.clone() }.store_url()
-        };
-        Ok(url.with_members(self.members.iter().map(member_url).collect::<Result<_>>()?))
+            let member_url = Profile { password_file, ..member.clone() }.store_url();
+            members.push(member_url.map_err(|error| Error::invalid_config(format!("member {number}: {error}")))?);
+        }
+        Ok(url.with_members(members))
     }
 }

@@ -47,6 +47,8 @@ struct ProfileTable {
     password_file: Option<PathBuf>,
     #[serde(deserialize_with = "field")]
     purpose: Purpose,
+    #[serde(deserialize_with = "field", alias = "defer_if_unavailable")]
+    defer_if_unavailable: bool,
     #[serde(deserialize_with = "time")]
     ttl: Option<Duration>,
     #[serde(deserialize_with = "time")]

@@ -165,12 +165,12 @@ fn private_key(file: &PemFile) -> Result<PrivateKeyDer<'static>> {
 fn sections(file: &PemFile) -> Result<Vec<Pem>> {
     let Some(text) = text_file::decode(&file.bytes) else {
         return Err(file.refuse(
-            "the file is neither PEM nor a DER certificate or key; if it is PKCS#12, convert it with \
-             `openssl pkcs12 -in FILE -nodes -out plain.pem`",
+            "the file is neither PEM in UTF-8 or UTF-16 with a byte order mark, nor a DER certificate or key; save text \
+             as UTF-8, or convert PKCS#12 with `openssl pkcs12 -in FILE -nodes -out plain.pem`",
         ));
     };
-    // Keys that went through JSON or a variable have escaped line ends.
-    let text = text.replace("\\r", "\n").replace("\\n", "\n").replace('\u{feff}', "");
+    // The parser refuses blank lines, and the escaped line ends of a key that went through JSON or a variable.
+    let text = text.replace("\\r", "\n").replace("\\n", "\n");
     let lines = text.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());
     // The parser takes a blank line for the end of the headers, which only encrypted keys have.
     let text: String =

@@ -1,4 +1,6 @@
 //! libpq's keyword strings, such as `host=db port=5432 password='a b'`.
+//!
+//! sqlx parses only URLs.
 
 use std::iter::Peekable;
 use std::str::Chars;

@@ -40,12 +40,12 @@ const SHOW_NAME: &str = concat!(
       union all
       select ",
     row_columns!(),
-    ", 'own', 0, 0, 0, 0 from {m} m join {s} l on l.name = $1 and l.holder = $2
+    ", 'own', 0, 0, 0, 0 from {m} m join {s} l on l.name = $1 and {is_own}
       where m.id = 1 and l.state = 'held' and l.expires_at > utc_timestamp(6)
       union all
       (select ",
     row_columns!(),
-    ", 'other', 0, 0, 0, 0 from {m} m join {s} l on l.name = $1 and l.holder <> $2
+    ", 'other', 0, 0, 0, 0 from {m} m join {s} l on l.name = $1 and {is_other}
       where m.id = 1 order by l.expires_at limit 1)"
 );
 
@@ -132,8 +132,14 @@ pub(super) const UPGRADE: &str = "{lock_name};
     {show_name};
     commit";
 
-/// Inserts the parts that these statements share.
+/// Completes one of these statements.
 pub(super) fn expand(action: &'static str, sql: &str) -> Statement {
-    let sql = sql.replace("{lock_name}", LOCK_NAME).replace("{show_name}", SHOW_NAME);
-    Statement::new(action, sql.replace("{extend_own}", EXTEND_OWN).replace("{note_fence}", NOTE_FENCE))
+    Statement::new(action, with_parts(sql, "l.holder = $2", "l.holder <> $2"))
+}
+
+/// Inserts the parts that these statements share. The conditions choose the shares `l` that `SHOW_NAME` returns.
+pub(super) fn with_parts(sql: &str, is_own: &str, is_other: &str) -> String {
+    let show_name = SHOW_NAME.replace("{is_own}", is_own).replace("{is_other}", is_other);
+    let sql = sql.replace("{lock_name}", LOCK_NAME).replace("{show_name}", &show_name);
+    sql.replace("{extend_own}", EXTEND_OWN).replace("{note_fence}", NOTE_FENCE)
 }

@@ -8,15 +8,18 @@
 pub(crate) mod batches;
 pub(crate) mod emptied;
 mod grants;
+mod merged;
 pub(crate) mod runs;
 mod shares;
+
+use std::collections::BTreeSet;
 
 use lock_sql::{ByTurn, CommonStatements, LeaseStatements, Turn};
 
 use self::emptied::Marks;
 use crate::layout::queue::{admit, for_turn, is_reserved};
 use crate::layout::record::row_columns;
-use crate::layout::statement::{Statement, places};
+use crate::layout::statement::{Merge, Statement, Value};
 
 /// The statements of a store.
 pub(crate) struct Statements {
@@ -105,9 +108,24 @@ const INSERT_FREE: &str =
 
 /// The SQL that inserts the first rows of this number of names, which are its values.
 pub(crate) fn insert_free(count: usize, marks: Marks) -> String {
-    let others: String = (2..=count).map(|number| format!(" union all select ${number}")).collect();
-    let wanted = format!("select $1 as name{others}");
-    marks.expand(INSERT_FREE).replace("{wanted}", &wanted).replace("{names}", &places(1..=count))
+    let names: Vec<_> = (1..=count).map(|number| format!("${number}")).collect();
+    with_wanted_names(&marks.expand(INSERT_FREE), &names)
+}
+
+/// Merges the steps that each insert the first row of one name.
+fn merged_inserts(marks: Marks) -> Merge {
+    let fill = |sql: &str, steps: &[&[Value]]| {
+        // The names are sorted, so that the inserts of two processes cannot deadlock.
+        let names: BTreeSet<_> = steps.iter().map(|values| values[0].literal()).collect();
+        with_wanted_names(sql, &Vec::from_iter(names))
+    };
+    Merge { sql: marks.expand(INSERT_FREE), can_merge: |_, _| true, fill, goes_first: false }
+}
+
+/// Completes [`INSERT_FREE`] with these parameters or literals.
+fn with_wanted_names(sql: &str, names: &[String]) -> String {
+    let rows: Vec<_> = names.iter().map(|name| format!("select {name} as name")).collect();
+    sql.replace("{wanted}", &rows.join(" union all ")).replace("{names}", &names.join(", "))
 }
 
 /// Releases a lock that is held, unless its token is above `$3`.
@@ -218,18 +236,24 @@ impl Statements {
             }
             _ => REQUEST.replace("{is_reserved}", &is_reserved(turn)),
         };
+        // With statement logging, a change of several rows would lock the gaps between them.
+        let merge = |merge: Merge| (!logs_statements).then_some(merge);
+        let grant = |turn| {
+            let alone = grants::expand("acquiring a shared lock", &for_turn(grants::GRANT, turn));
+            alone.merging(merge(merged::grant(turn)))
+        };
         Statements {
             common: common(catch_up, marks),
             marks,
             request: ByTurn::new(|turn| make("acquiring a lock", &request(turn)).followed_by_read()),
             look: ByTurn::new(|turn| make("acquiring a lock", &LOOK.replace("{is_reserved}", &is_reserved(turn)))),
             commit_probe: make("acquiring a lock", &marks.expand(COMMIT_PROBE)),
-            insert_free: make("acquiring a shared lock", &insert_free(1, marks)),
+            insert_free: make("acquiring a shared lock", &insert_free(1, marks)).merging(merge(merged_inserts(marks))),
             insert_and_request: make(
                 "acquiring a lock",
                 &format!("{};{}", insert_free(1, marks), request(Turn::Unqueued)),
             ),
-            grant: ByTurn::new(|turn| grants::expand("acquiring a shared lock", &for_turn(grants::GRANT, turn))),
+            grant: ByTurn::new(grant),
             take_over: ByTurn::new(|turn| grants::expand("acquiring a lock", &for_turn(grants::TAKE_OVER, turn))),
             remove_ended: make("removing expired shared locks", grants::REMOVE_ENDED),
             admit: make("acquiring a lock", &admit(REQUEST)),
@@ -238,7 +262,7 @@ impl Statements {
             downgrade: grants::expand("converting a lease", grants::DOWNGRADE),
             upgrade: grants::expand("converting a lease", grants::UPGRADE),
             release: make("releasing a lock", RELEASE),
-            release_share: make("releasing a shared lock", shares::RELEASE),
+            release_share: make("releasing a shared lock", shares::RELEASE).merging(merge(merged::release())),
             release_fenced_share: make("releasing a shared lock", shares::RELEASE_FENCED),
             release_lingering_share: make("releasing a shared lock", shares::RELEASE_LINGERING),
             remove_mark: make("releasing a lock", shares::REMOVE_MARK),

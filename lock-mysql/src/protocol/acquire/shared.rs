@@ -2,16 +2,18 @@
 //!
 //! One transaction locks the name's row, counts the shares, grants the lease if it can, and returns [`NameRows`]. The
 //! client only interprets those rows: it looks for the claim's own lease first, and then for the reason for a refusal.
+//! Equal requests for a share that are sent in one message use one transaction.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use lock_core::{Claim, Contention, Error, Result};
-use lock_sql::{Answer, Home, MARK_INTERVAL, Obstacle, Request, row_name_of, to_micros, unknown_waiter};
+use lock_sql::{Answer, Home, MARK_INTERVAL, Obstacle, Request, Turn, row_name_of, to_micros, unknown_waiter};
 
 use crate::client::batch::Outcome;
 use crate::client::reply::Reply;
-use crate::layout::record::{Row, grant_values, number, text};
+use crate::layout::record::{Row, grant_values, holder, number, text};
+use crate::layout::statement::{Statement, Value};
 use crate::protocol::Context;
 use crate::protocol::outcome::row_locked;
 use crate::protocol::prune::{maybe_prune, prune_shares};
@@ -83,13 +85,13 @@ pub(crate) async fn request_share(cx: &Context, request: Request<'_>) -> Result<
         let limit = u64::from(claim.share().limit());
         (&cx.statements.grant, grant_values(claim, limit.into()))
     };
-    let reply = match cx.client.try_run(statement.get(turn).with(&values)).await? {
+    let reply = match run_grant(cx, statement.get(turn), &values).await? {
         Outcome::Done(reply) => reply,
         // The row is busy with other grants, which may leave room for this share.
         Outcome::RowLocked(error) if !is_whole && !cx.logs_statements => return Err(error),
         Outcome::RowLocked(error) => return blocked(cx, error).await,
     };
-    let rows = read_name_rows(cx, &reply)?;
+    let rows = read_name_rows(cx, &reply, claim)?;
 
     if let Some(own) = &rows.own {
         // A lease that others can share must not be granted as an exclusive one.
@@ -101,6 +103,10 @@ pub(crate) async fn request_share(cx: &Context, request: Request<'_>) -> Result<
     if let Some(token) = rows.whole_token(claim).or(rows.share_token()) {
         if rows.has_ended_share() {
             prune_shares(cx, claim);
+        }
+        if turn == Turn::Admitted && !is_whole {
+            // The release that made room for this waiter may have made room for more.
+            cx.fitting.check(claim);
         }
         return Ok(Answer::Granted(cx.decoder.lease(claim, token)));
     }
@@ -141,11 +147,27 @@ pub(crate) async fn request_share(cx: &Context, request: Request<'_>) -> Result<
     Ok(Answer::Held(obstacle, Contention::new(by, retry_after)))
 }
 
+/// Runs a step that may grant a lease, and repeats it alone if it was merged into one that decided nothing.
+async fn run_grant(cx: &Context, statement: &Statement, values: &[Value]) -> Result<Outcome> {
+    match cx.client.try_run(statement.with(values)).await? {
+        Outcome::Done(reply) if reply.rows().any(|row| number(row, "known") == Some(1_u8)) => {
+            cx.client.try_run(statement.with(values).alone()).await
+        }
+        outcome => Ok(outcome),
+    }
+}
+
 /// Decodes the reply to a statement that changes a name's holders.
-pub(crate) fn read_name_rows(cx: &Context, reply: &Reply) -> Result<NameRows> {
+pub(crate) fn read_name_rows(cx: &Context, reply: &Reply, claim: &Claim) -> Result<NameRows> {
     let mut rows = NameRows::default();
-    for (found, row) in reply.rows().zip(cx.decoder.rows(reply)?) {
-        match text(found, "role").flatten() {
+    for found in reply.rows() {
+        let role = text(found, "role").flatten();
+        // A merged step also returns the shares that it granted to other claims.
+        if role == Some("own") && holder(found) != Some(claim.holder()) {
+            continue;
+        }
+        let row = cx.decoder.read(found).flatten().ok_or_else(|| reply.unexpected())?;
+        match role {
             Some("name") => {
                 rows.marked = Duration::from_micros(number(found, "marked").unwrap_or(0));
                 rows.is_fenced = number(found, "fenced") == Some(1_u8);

@@ -1,12 +1,15 @@
 //! [`Source`]: where the access key comes from. The first source that is configured is final, so a failure never
 //! leads to another identity.
+//!
+//! `aws-config` needs a newer Rust than this crate, and the chain of `reqsign` continues after an error.
 
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use http::{Request, header};
-use lock_core::kit::{CredentialHelper, Login, Renewal};
+use lock_core::kit::{CredentialHelper, Login, Renewal, read_text};
 use lock_core::{Error, ErrorKind, Result};
 use object_store::ClientOptions;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential};
@@ -19,6 +22,7 @@ use crate::client::settings::{is_header_safe, is_on, service_retries, setup_erro
 use crate::client::transport::Transport;
 use crate::config::{ProvidedKey, S3Config};
 
+const MAX_TOKEN_FILE_BYTES: u64 = 64 * 1024;
 const ROLE_REMEDY: &str = "check the role and its AWS_ variables";
 
 pub(super) enum Source {
@@ -209,7 +213,7 @@ async fn fetch_from_container(client: HttpClient, url: String, timeout: Duration
     let ask = async {
         let token = match variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
             Some(path) => Some(
-                std::fs::read_to_string(&path)
+                read_text(Path::new(&path), MAX_TOKEN_FILE_BYTES)
                     .map_err(|error| format!("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: {error}"))?,
             ),
             None => variable("AWS_CONTAINER_AUTHORIZATION_TOKEN"),

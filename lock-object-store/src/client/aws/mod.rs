@@ -32,9 +32,15 @@ impl Client {
         };
         let source = Source::choose(config, &builder, &profile)?;
 
-        let of_profile = |key| Some(profile.as_ref().ok()?.get(key)?.to_owned());
-        let region = config.region.clone().or_else(|| builder.get_config_value(&Key::Region));
-        if let Some(region) = region.or_else(|| of_profile("region")) {
+        let region = match (config.region.clone().or_else(|| builder.get_config_value(&Key::Region)), &profile) {
+            (Some(region), _) => Some(region),
+            (None, Ok(profile)) => profile.get("region").map(str::to_owned),
+            // The default would silently replace the region in that file.
+            (None, Err(error)) if profile::has_invalid_contents(error) => return Err(error.clone()),
+            // A process with its own credentials need not have access to the files.
+            (None, Err(_)) => None,
+        };
+        if let Some(region) = region {
             if !region.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {
                 return Err(Error::invalid_config(format!("invalid region {region:?}; use a name such as eu-west-1")));
             }

@@ -1,9 +1,11 @@
 //! [`Profile`]: one profile of `~/.aws/config` and `~/.aws/credentials`.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
-use std::{env, fs};
+use std::error::Error as _;
+use std::path::{Path, PathBuf};
+use std::{env, io};
 
+use lock_core::kit::read_text;
 use lock_core::{Error, Result};
 
 use crate::client::settings::variable;
@@ -11,6 +13,9 @@ use crate::client::settings::variable;
 /// The last is the former name of the session token.
 const KEY_SETTINGS: [&str; 4] =
     ["aws_access_key_id", "aws_secret_access_key", "aws_session_token", "aws_security_token"];
+
+/// A generated file can have a profile for each role in thousands of accounts.
+const MAX_FILE_BYTES: u64 = 16 * 1024 * 1024;
 
 type Settings = BTreeMap<String, String>;
 
@@ -34,9 +39,7 @@ impl Profile {
         let paths = [path("AWS_CONFIG_FILE", "config"), path("AWS_SHARED_CREDENTIALS_FILE", "credentials")];
         let files: Vec<_> = paths.iter().flatten().map(|path| path.display().to_string()).collect();
         let [config, credentials] = paths.map(|path| match path.filter(|path| path.exists()) {
-            Some(path) => fs::read(&path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).map_err(|error| {
-                Error::invalid_config(format!("cannot read {} ({error}); check its permissions", path.display()))
-            }),
+            Some(path) => read(&path),
             None => Ok(String::new()),
         });
         Ok(Profile { settings: merge(&name, &config?, &credentials?), name, files: files.join(" or ") })
@@ -66,6 +69,19 @@ impl Profile {
     pub(super) fn refusal(&self, why: &str) -> Error {
         Error::invalid_config(format!("the AWS profile {:?} {why}", self.name))
     }
+}
+
+fn read(path: &Path) -> Result<String> {
+    read_text(path, MAX_FILE_BYTES).map_err(|error| {
+        let remedy = if error.kind() == io::ErrorKind::InvalidData { "" } else { "; check its permissions" };
+        Error::invalid_config(format!("cannot read {}: {error}{remedy}", path.display())).with_source(error)
+    })
+}
+
+/// True if [`Profile::load`] could open a file, but refused its encoding or size.
+pub(super) fn has_invalid_contents(error: &Error) -> bool {
+    let cause = error.source().and_then(|source| source.downcast_ref::<io::Error>());
+    cause.is_some_and(|cause| cause.kind() == io::ErrorKind::InvalidData)
 }
 
 fn path(name: &str, default: &str) -> Option<PathBuf> {
@@ -98,13 +114,13 @@ fn merge(name: &str, config: &str, credentials: &str) -> Option<Settings> {
     Some(merged)
 }
 
-/// The settings of the matching sections. INI libraries would mix nested settings, such as those under `s3 =`, with
-/// the profile's own.
+/// The settings of the matching sections. `configparser` would keep a comment after a value, or else also cut a
+/// `credential_process` at its `#`. `rust-ini` would mix nested settings, as under `s3 =`, with the profile's own.
 fn section(text: &str, matches: impl Fn(&str) -> bool) -> Option<Settings> {
     let mut found = None::<Settings>;
     let mut is_inside = false;
     let mut indent = usize::MAX;
-    for line in text.trim_start_matches('\u{feff}').split(['\r', '\n']) {
+    for line in text.split(['\r', '\n']) {
         let content = line.trim();
         let depth = line.len() - line.trim_start().len();
         if let Some((header, _)) = content.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
@@ -141,7 +157,7 @@ mod tests {
 
     #[test]
     fn comments_and_nested_settings_are_skipped() {
-        let config = "\u{feff}[default] # mine\r\n  Region = eu-west-1 ; near\r\n  # a = b\r\n  s3 =\r\n    region = x\r\n\
+        let config = "[default] # mine\r\n  Region = eu-west-1 ; near\r\n  # a = b\r\n  s3 =\r\n    region = x\r\n\
                       [profile \"a b\"]\ncredential_process = get --tag ' #1' k=v\n[ci]\nregion = y\n[profile empty]";
         assert_eq!(settings("default", config, "").unwrap(), ["region=eu-west-1", "s3="]);
         assert_eq!(settings("a b", config, "").unwrap(), ["credential_process=get --tag ' #1' k=v"]);

@@ -1,4 +1,6 @@
 //! libpq's password file and service files.
+//!
+//! sqlx has no service files, and its reader of password files is private.
 
 use std::collections::BTreeMap;
 use std::env;

@@ -18,7 +18,9 @@ use crate::layout::keys::Key;
 use crate::layout::record::{Mark, Row, bytes_of, elapsed};
 use crate::layout::statements::Sql;
 
-/// The state of a claim that was refused: true until a wait ends. It only predicts whether a request needs a sync.
+/// A claim has this state once it has been refused. The flag is set by each refusal, and cleared when a wait ends.
+///
+/// While it is set, the next request will probably be refused too, and starts without a sync. That is only a prediction.
 pub(super) struct IsBlocked(pub(super) AtomicBool);
 
 pub(crate) async fn request(client: &Client, claim: &Claim) -> Result<Attempt> {
@@ -55,16 +57,14 @@ fn attempt(tx: &mut Transaction<'_>, key: &Key, claim: &Claim, gives_up_at: Inst
     let token = match admission {
         Admission::Blocked(blocked) => {
             let mark = row.and_then(|row| row.mark);
-            let has_heartbeat = blocked.queues && queue::beat(tx, key, claim);
-            let is_current = has_heartbeat && blocked.entry.is_some_and(|entry| queue::is_current(tx, &entry, claim));
-            let enters = blocked.queues && !is_current;
-            let needs_mark = !blocked.queues && wants_mark(claim, mark, &blocked);
-            let writes = enters || needs_mark && is_mark_due(tx, claim, mark);
-            if writes && !tx.writes && Instant::now() < gives_up_at {
+            let write = pending_write(tx, key, claim, mark, &blocked);
+            if write.is_some() && !tx.writes && Instant::now() < gives_up_at {
                 return Ok(None);
             }
-            let is_queued =
-                if enters && tx.writes { queue::enter(tx, key, claim, has_heartbeat)? } else { blocked.queues };
+            let is_queued = match write {
+                Some(Write::Entry { has_heartbeat }) if tx.writes => queue::enter(tx, key, claim, has_heartbeat)?,
+                _ => blocked.queues,
+            };
             return Ok(Some(Attempt::Held(refuse(tx, key, mark, claim, blocked, is_queued)?)));
         }
         _ if !tx.writes => return Ok(None),
@@ -81,6 +81,34 @@ fn attempt(tx: &mut Transaction<'_>, key: &Key, claim: &Claim, gives_up_at: Inst
         }
     };
     Ok(Some(Attempt::Granted(leases::granted(tx, claim.ttl(), token))))
+}
+
+/// What a blocked claim must store, so that later claims do not pass it.
+enum Write {
+    /// Its queue entry, which is missing or outdated.
+    Entry { has_heartbeat: bool },
+    /// The mark of a writer that is not queued. [`refuse`] stores it.
+    Mark,
+}
+
+/// Extends the heartbeat of a claim that queues, which needs no write transaction, and returns what does need one.
+fn pending_write(
+    tx: &Transaction<'_>,
+    key: &Key,
+    claim: &Claim,
+    mark: Option<Mark>,
+    blocked: &Blocked,
+) -> Option<Write> {
+    if !blocked.queues {
+        let needs_mark = wants_mark(claim, mark, blocked) && is_mark_due(tx, claim, mark);
+        return needs_mark.then_some(Write::Mark);
+    }
+    let has_heartbeat = queue::beat(tx, key, claim);
+    // Without a heartbeat, only a write keeps the entry alive.
+    if has_heartbeat && blocked.entry.is_some_and(|entry| queue::is_current(tx, &entry, claim)) {
+        return None;
+    }
+    Some(Write::Entry { has_heartbeat })
 }
 
 /// Answers a blocked claim. In a write transaction it also leaves the mark of a writer that is not queued.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::{OptionFuture, join};
 use lock_core::kit::unix_seconds;
-use lock_core::{Attempt, Claim, Effect, Error, ErrorKind, Share, Space};
+use lock_core::{Attempt, Claim, Effect, Error, ErrorKind, Space};
 use zookeeper_client::{Client as ZkClient, Error as ZkError};
 
 use super::answer::{answer, contention};
@@ -12,10 +12,10 @@ use super::overflow;
 use crate::client::batch::{MAX_BATCHED_BYTES, NewNode, NodeSpec};
 use crate::client::nodes::{MAX_CREATE_ATTEMPTS, make_container};
 use crate::error::{CallResult, Reply as _, with_unknown_effect};
-use crate::layout::entry_name::{Form, entry_prefix};
+use crate::layout::entry_name::entry_prefix;
 use crate::layout::queue::Queue;
-use crate::layout::record::claim_record;
-use crate::protocol::claim::{EntryNode, Predecessor, QueueEntry};
+use crate::layout::record::entry_data;
+use crate::protocol::claim::{ClaimState, EntryNode, Predecessor, QueueEntry};
 use crate::protocol::last_entries::LastEntry;
 use crate::protocol::queue::read_queue;
 use crate::protocol::uncontended::Plan;
@@ -38,6 +38,7 @@ pub(super) async fn enter(
 ) -> CallResult<Attempt> {
     let session = &entry.session;
     let dir = &entry.dir;
+    let name_use = ClaimState::of(claim).name_use.get_or_init(|| cx.leftovers.begin_use(dir.lock_path()));
     // A claim that does not queue has just read the queue, so it knows whether the directory exists. One that queues
     // for a lock goes by the session's last new name, and records what it finds for the next.
     let guesses = claim.queues() && dir.space == Space::Locks;
@@ -57,6 +58,7 @@ pub(super) async fn enter(
             }
             continue;
         };
+        name_use.add_containers(&new.containers);
         if guesses && creates_dir {
             session.uncontended.set_last_was_new(new.has_new_dir);
         }
@@ -75,7 +77,7 @@ pub(super) async fn enter(
     Err(Error::refused(ErrorKind::Unavailable, text).into())
 }
 
-/// For a directory that could not be created together with the node, because its parent is missing too.
+/// For a directory that could not be created together with the node, because an ancestor is missing too.
 async fn create_dir_with_ancestors(cx: &Context, entry: &QueueEntry) -> CallResult<()> {
     let path = entry.dir.path.clone();
     let acls = cx.acls;
@@ -100,13 +102,10 @@ fn node_spec(cx: &Context, claim: &Claim, entry: &QueueEntry, lacks_dir: bool) -
     let ttl = entry.session.ttl;
     // Only a claim that does not queue knows the time of its grant.
     let since = if claim.queues() { None } else { unix_seconds() };
-    let (form, data) = match claim.value() {
-        // Curator's `LeaderSelector` expects the bare value.
-        Some(value) if claim.share() == Share::Lock => (Form::Value(ttl), value.to_vec()),
-        _ => (Form::Record, claim_record(claim, ttl, since, None).encode()),
-    };
+    let (form, data) = entry_data(claim, ttl, since);
     let path = entry.dir.node_path(&entry_prefix(claim.holder(), claim.share(), form));
-    NodeSpec { dir: entry.dir.path.clone(), path, data, acls: cx.acls, lacks_dir }
+    let outer_dir = (entry.dir.space == Space::Permits).then(|| entry.dir.lock_path().to_owned());
+    NodeSpec { dir: entry.dir.path.clone(), path, data, acls: cx.acls, lacks_dir, outer_dir }
 }
 
 /// Sends the creation: in a batch if the node is probably alone, and otherwise with the requests of the `plan`.

@@ -14,7 +14,7 @@ use zookeeper_client::CreateMode;
 use crate::client::nodes::replace_node;
 use crate::error::{CallResult, Reply as _, with_unknown_effect};
 use crate::layout::entry_name::{EntryName, Form};
-use crate::layout::record::claim_record;
+use crate::layout::record::{check_size, claim_record};
 use crate::protocol::Context;
 use crate::protocol::claim::{EntryNode, QueueEntry};
 
@@ -34,6 +34,10 @@ pub(super) fn entry_needing_one(cx: &Context, claim: &Claim) -> Option<QueueEntr
 
 /// Deletes the entry's node, and gives the claim a placeholder entry with which to enter the queue again.
 pub(super) async fn substitute(cx: &Arc<Context>, claim: &Claim, entry: &QueueEntry) -> CallResult<QueueEntry> {
+    // The placeholder's replacement has the value in a record, where it takes more room. That must not fail only when
+    // the claim's turn comes.
+    let record = claim_record(claim, entry.session.ttl, None, None);
+    check_size(&entry.dir.path, &record.encode()).map_err(|error| with_unknown_effect(error.into()))?;
     // The deletion may outlive this call, so a retry must not be granted that node.
     entry.update(claim, |entry| entry.is_abandoned = true);
     entry.end.begin();

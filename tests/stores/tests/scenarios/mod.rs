@@ -35,6 +35,7 @@ mod fence_moves;
 mod fence_sql;
 mod fence_trial;
 mod fencing;
+mod fresh_names;
 mod holders;
 mod listing;
 mod manual;
