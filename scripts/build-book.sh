@@ -3,7 +3,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-command -v python3 >/dev/null || { echo "the book needs Python 3; on Debian, install python3" >&2; exit 1; }
+command -v python3 >/dev/null || { echo "the book needs Python 3.15; install it as python3" >&2; exit 1; }
 
 tools=$PWD/target/book-tools
 PATH=$tools/bin:$PATH

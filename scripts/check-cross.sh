@@ -17,8 +17,8 @@ install_tools() {
   local zig=$CARGO_TARGET_DIR/tools/zig
   scripts/install-test-tools.sh --build
   if [ ! -x "$zig/bin/cargo-zigbuild" ]; then
-    python3 -m venv "$zig" || { echo "Zig is installed with Python's venv module; on Debian, install python3-venv" >&2; exit 1; }
-    "$zig/bin/pip" install --quiet --disable-pip-version-check 'ziglang==0.17.*' 'cargo-zigbuild==0.24.*'
+    python3 -m venv "$zig"
+    "$zig/bin/pip" install --quiet --disable-pip-version-check 'ziglang==0.17.*' 'cargo-zigbuild==0.25.*'
   fi
   export PATH=$zig/bin:$PATH
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks that every code block of the user pages is covered, without building anything. Needs Python 3.11.
+"""Checks that every code block of the user pages is covered, without building anything.
 
 - TOML blocks parse. Each dependency matches a package of Cargo.lock that has the requested features.
 - Cargo commands name existing packages, features, examples and tests, and enable the features that those require.
@@ -14,12 +14,11 @@ import re
 import shlex
 import subprocess
 import sys
+import tomllib
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 from typing import Any
-
-import tomllib
 
 ROOT = Path(__file__).resolve().parent.parent
 BLOCK = re.compile(r"^[ >]*(```+|~~~+)([^\n]*)\n(.*?)^[ >]*\1", re.MULTILINE | re.DOTALL)

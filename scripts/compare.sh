@@ -58,7 +58,7 @@ if [ "$measures" = 1 ]; then
     scripts/install-test-tools.sh --nats
     scripts/install-test-tools.sh --mongodb
     { type -P mvn && type -P javac; } >/dev/null ||
-      echo "the JVM peers will be missing; as root, run: apt-get install maven default-jdk-headless"
+      echo "the JVM peers will be missing; install JDK 25 and Maven 3.10"
     [ -n "${LEASEHOLD_BENCH_PEERS:-}" ] || benches/peers/build
     cargo build --locked --release --package lock-cli --features etcd,mysql,postgres,redis,zk
     cargo bench --locked --package store-benches --all-features --bench stores --no-run

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Tries the README's commands where nothing is but Debian, a C compiler, git and Rust: in a bare root of Debian 12.
+# Tries the README's commands where nothing is but Debian, a C compiler, git, Rust and Python: in a bare root of Debian 12.
 #
 #   scripts/fresh-machine.sh             the README's commands, on a clone of the last commit; before a release
 #   scripts/fresh-machine.sh --service   only from a clone to a program of one's own that locks; about 2 minutes
 #   scripts/fresh-machine.sh --install   only that test.sh installs what every tier needs, without Rust
 #   scripts/fresh-machine.sh --image     the steps of docs/deploy/Dockerfile, without Docker; FEATURES is its argument
 #
-# It needs root, and Debian's debootstrap, which it installs. Certificates, the settings of Go and the Rust toolchain are
+# It needs root, and Debian's debootstrap, which it installs. Certificates, Rust, Python, Go and the JDK are
 # those of this machine. The root is below LEASEHOLD_FRESH_ROOT (default: target/fresh-root), and removed at the end
 # unless LEASEHOLD_KEEP_ROOT is set.
 set -euo pipefail
@@ -91,10 +91,18 @@ clone() {
   git -C "$root/root/leasehold" log -1 --format='%h %s'
 }
 
-toolchain() {
-  mkdir -p "$root/opt/rust"
-  mount --bind "$(rustc --print sysroot)" "$root/opt/rust"
-  mount -o remount,bind,ro "$root/opt/rust"
+# lend NAME DIRECTORY [PROGRAM]: mounts a toolchain of this machine at /opt/NAME, and puts that program on the PATH.
+lend() {
+  mkdir -p "$root/opt/$1" &&
+    mount --bind "$2" "$root/opt/$1" &&
+    mount -o remount,bind,ro "$root/opt/$1" &&
+    { [ -z "${3:-}" ] || ln -s "/opt/$1/bin/$3" "$root/usr/local/bin/$3"; }
+}
+
+lend_python() {
+  lend python "$(python3 -c 'import sys; print(sys.base_prefix)')" python3 &&
+    echo /opt/python/lib >"$root/etc/ld.so.conf.d/python.conf" &&
+    chroot "$root" /sbin/ldconfig
 }
 
 # The first block of this language in the README.
@@ -152,11 +160,14 @@ use_image() {
 trap remove EXIT
 step "a bare root of Debian 12" bootstrap
 step "a clone" clone
+step "the Python of this machine" lend_python
 if [ "$what" = --install ]; then
+  step "the Go of this machine" lend go "$(go env GOROOT)" go
+  step "the JDK of this machine" lend jdk "$(dirname "$(realpath "$(type -P javac)")")/.." javac
   step "./test.sh --install --full" inside "./test.sh --install --full"
   step "every program that tests start is there" programs
 else
-  step "the Rust toolchain of this machine" toolchain
+  step "the Rust toolchain of this machine" lend rust "$(rustc --print sysroot)"
   if [ "$what" = --image ]; then
     step "the commands of docs/deploy/Dockerfile" build_image
     step "a lock held from the image, by a user without rights" use_image

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Installs the servers and tools of the standard tier. With --full, also those of the full tier. With --build, only
-# those that compile every crate. With --cloud, only those of the Kubernetes and S3 stores. With --consul, only Consul and Go.
+# those that compile every crate. With --cloud, only those of the Kubernetes and S3 stores. With --consul, only Consul.
 # With --nats or --mongodb, only those of that store. With --first, only those of plain `./test.sh`.
-# With --wine, only those of check-wine.sh. With --go, only Go.
+# With --wine, only those of check-wine.sh. Rust, Python, Go and the JDK must be there already.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -12,7 +12,6 @@ fail() { printf 'test.sh: %s\n' "$*" >&2; exit 1; }
 # package is the one that does not start a service.
 needed_to_build=(
   cc:gcc
-  python3:python3
   protoc:protobuf-compiler
   /usr/include/google/protobuf/descriptor.proto:libprotobuf-dev
 )
@@ -64,7 +63,6 @@ needed_by_wine=(
 )
 needed_by_full=(
   "${needed_by_mongodb[@]}"
-  go:golang-go
   curl:curl
   promtool:prometheus
   /usr/sbin/haproxy:haproxy
@@ -82,10 +80,8 @@ needed_by_full=(
   pkg-config:pkg-config
   /usr/include/sqlite3.h:libsqlite3-dev
   /usr/include/openssl/ssl.h:libssl-dev
-  '/usr/lib/python3*/ensurepip:python3-venv'
   /usr/lib/galera/libgalera_smm.so:galera-4
   # Other clients, which must exclude our locks.
-  javac:default-jdk-headless
   /usr/share/java/curator-recipes.jar:libcurator-recipes-java
   /usr/lib/python3/dist-packages/redis:python3-redis
   /usr/lib/python3/dist-packages/kazoo:python3-kazoo
@@ -97,8 +93,8 @@ case $* in
   --build) needed=("${needed_to_build[@]}") ;;
   --first) needed=("${needed_by_first_tier[@]}") ;;
   --cloud) needed=("${needed_by_cloud[@]}") ;;
-  --consul | --go) needed=(go:golang-go) ;;
-  --nats) needed=(go:golang-go curl:curl) ;;
+  --consul) needed=() ;;
+  --nats) needed=(curl:curl) ;;
   --mongodb) needed=("${needed_by_mongodb[@]}") ;;
   --wine) needed=("${needed_by_wine[@]}") ;;
   --full) needed+=("${needed_by_full[@]}") ;;
@@ -139,7 +135,7 @@ build_consul() {
   mkdir -p "$folder"
   # Go updates go.mod and go.sum, so it works on a copy.
   build=$(mktemp -d "$folder/build.XXXXXX")
-  cp -r scripts/consul/. "$build"
+  cp -R scripts/consul/. "$build"
   # Skipping optimisation and debug information shortens the build.
   if ! (cd "$build" && CGO_ENABLED=0 GOGC=400 go build -mod=mod -buildvcs=false -gcflags='all=-N -l -dwarf=false' \
     -ldflags='-s -w' -o consul github.com/hashicorp/consul) >"$folder/build.log" 2>&1; then
@@ -150,6 +146,10 @@ build_consul() {
   rm -rf "$build"
 }
 
+# Debian's Python, Go and JDK are too old.
+python3 -c 'import sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null || fail "the scripts need Python 3.15; install it as python3"
+case $* in --consul | --nats | --full) is_present go || fail "Go is missing; install Go 1.27" ;; esac
+case $* in --full) is_present javac || fail "javac is missing; install JDK 25" ;; esac
 install_packages
 case $* in --consul | --full) build_consul ;; esac
 case $* in --full | --cloud | --mongodb | --nats) scripts/install-current-servers.sh "$1" ;; esac

@@ -69,7 +69,7 @@ class Report:
     rows: dict[str, str]
 
     @staticmethod
-    def read(file: Path) -> "Report | None":
+    def read(file: Path) -> Report | None:
         """Returns None if the run ended without one."""
         page = file.read_text() if file.exists() else ""
         rows = re.findall(r"<tr><th>([^<]*)</th><td>([^<]*)</td></tr>", page)

@@ -20,5 +20,5 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup update stable && rustup default stable
-      - run: cargo install --locked cargo-deny --version '~0.20'
+      - run: cargo install --locked cargo-deny --version '~0.22'
       - run: cargo deny check advisories

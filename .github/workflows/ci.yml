@@ -22,6 +22,12 @@ jobs:
           persist-credentials: false
           # The comparison builds the last release.
           fetch-depth: 0
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: scripts/porcupine/go.mod
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -23,6 +23,16 @@ jobs:
           # The compatibility tests build the last release.
           fetch-depth: 0
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: scripts/porcupine/go.mod
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -23,6 +23,9 @@ jobs:
         with:
           persist-credentials: false
       - run: sudo apt-get update && sudo apt-get install --yes musl-tools protobuf-compiler libprotobuf-dev
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: rustup update stable && rustup default stable && rustup target add "$TARGET"
       - run: scripts/build-archive.py --output . --target "$TARGET"
         env:

@@ -115,7 +115,7 @@ fn install_advice(program: &str) -> String {
         "setpriv" => "util-linux",
         "curl" => "curl",
         "cc" => "gcc",
-        "go" => "golang-go",
+        "go" => return "install Go 1.27".to_owned(),
         "kube-apiserver" | "kube-scheduler" => return from_conda("kubernetes-server"),
         "minio" => return from_conda("minio-server"),
         "mongod" => return from_conda("mongodb"),

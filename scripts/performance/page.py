@@ -256,7 +256,7 @@ def machine(run: dict[str, Any]) -> str:
 
 
 def date(run: dict[str, Any]) -> str:
-    return str(datetime.datetime.fromtimestamp(run["started"], datetime.timezone.utc).date())
+    return str(datetime.datetime.fromtimestamp(run["started"], datetime.UTC).date())
 
 
 def speed_fields(run: dict[str, Any], rows: list[Row]) -> dict[str, str]:

@@ -31,9 +31,9 @@ impl Contender {
         let jars: Vec<_> = JARS.iter().map(|jar| format!("/usr/share/java/{jar}.jar")).collect();
         let path = format!("{}:{}", dir.path().display(), jars.join(":"));
         let mut javac = Command::new("javac");
-        javac.args(["-cp", &path, "-d"]).arg(dir.path());
+        javac.args(["--release", "25", "-cp", &path, "-d"]).arg(dir.path());
         javac.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/zk/Contender.java"));
-        let output = javac.output().expect("javac is installed; ./test.sh --install --full installs it");
+        let output = javac.output().expect("JDK 25 is installed");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let mut java = Command::new("java");
         java.args(["-XX:TieredStopAtLevel=1", "-cp", &path, "Contender"]);

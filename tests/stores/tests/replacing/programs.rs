@@ -27,7 +27,7 @@ fn build_java() -> String {
     let output = format!("-Dmdep.outputFile={list}");
     build("java", Command::new("mvn").args(["--quiet", "--batch-mode", "dependency:build-classpath", &output]));
     let jars = std::fs::read_to_string(list).unwrap();
-    build("java", Command::new("javac").args(["-cp", &jars, "-d", TARGET, "Client.java"]));
+    build("java", Command::new("javac").args(["--release", "25", "-cp", &jars, "-d", TARGET, "Client.java"]));
     format!("{TARGET}:{jars}")
 }
 
