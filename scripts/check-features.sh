@@ -59,7 +59,7 @@ zk lock-zk rustls/ring zookeeper-client/tls
 LIST
 # Those programs choose the API version in this release of k8s-openapi.
 [ "$(cargo tree --quiet --locked --package leasehold --features kubernetes --edges normal --invert k8s-openapi --depth 0 |
-  cut -d. -f1,2)" = "k8s-openapi v0.27" ] || wrong "kubernetes no longer uses k8s-openapi 0.27"
+  cut -d. -f1,2)" = "k8s-openapi v0.29" ] || wrong "kubernetes no longer uses k8s-openapi 0.29"
 
 # Each host application resolves with leasehold, which makes no choice in a crate that the application already has.
 for manifest in tests/hosts/*/Cargo.toml; do

@@ -92,7 +92,7 @@ def build(package: Path) -> float:
     record = WORK / "cpu-seconds.json"
     seconds: dict[str, float] = json.loads(record.read_text()) if record.exists() else {}
     command = ["cargo", "build", "--quiet", "--release", "--jobs=1", "--message-format=json-render-diagnostics"]
-    environment = {**os.environ, "CARGO_TARGET_DIR": str(WORK), "K8S_OPENAPI_ENABLED_VERSION": "1.31"}
+    environment = {**os.environ, "CARGO_TARGET_DIR": str(WORK), "K8S_OPENAPI_ENABLED_VERSION": "1.33"}
     total = 0.0
     counted = 0.0
     with subprocess.Popen(command, cwd=package, env=environment, stdout=subprocess.PIPE, text=True) as cargo:

@@ -25,6 +25,7 @@ use_conda_rust() {
 
 # use_rust VERSION
 use_rust() {
+  [[ $(rustc --version) != "rustc $1."* ]] || return 0
   if rustup run "$1" cargo --version >/dev/null 2>&1 ||
     rustup toolchain install "$1" --profile minimal --no-self-update >/dev/null 2>&1; then
     export RUSTUP_TOOLCHAIN=$1
@@ -35,7 +36,7 @@ use_rust() {
 
 # use_target TARGET
 use_target() {
-  [ -d "$(rustc --print target-libdir --target "$1")" ] || rustup target add "$1" >/dev/null 2>&1 || use_conda_rust 1.96 "$1"
+  [ -d "$(rustc --print target-libdir --target "$1")" ] || rustup target add "$1" >/dev/null 2>&1 || use_conda_rust 1.100 "$1"
 }
 
 # workflow_commands JOB: prints the arguments of each cargo command in that job of the CI workflow. Fails if it has none.

@@ -175,7 +175,7 @@ impl Fleet {
         let workers = self.workers.len();
         let waits = |member: usize| {
             let times = self.workers[member % workers].answer("contended", LAST_ROUND)?.figures;
-            Ok(times.chunks_exact(2).map(|pair| pair[0]..pair[1]).collect())
+            Ok(times.as_chunks().0.iter().map(|&[asked, granted]| asked..granted).collect())
         };
         (0..self.size).map(waits).collect()
     }

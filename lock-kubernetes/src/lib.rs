@@ -4,7 +4,7 @@
 //! The program must also choose a version feature of `k8s-openapi`, which a library may not do:
 //!
 //! ```toml
-//! k8s-openapi = { version = "0.27", features = ["earliest"] }
+//! k8s-openapi = { version = "0.29", features = ["earliest"] }
 //! ```
 //!
 //! ```no_run

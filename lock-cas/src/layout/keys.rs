@@ -46,7 +46,7 @@ pub(crate) fn stem(name: &LockName, space: Space) -> String {
 fn hashed(name: &str, space: Space) -> String {
     let readable = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' };
     let slug: String = name.chars().take(32).map(readable).collect();
-    format!("{}{slug}-{:x}", hashed_prefix(space), Sha256::digest(name))
+    format!("{}{slug}-{}", hashed_prefix(space), hex::encode(Sha256::digest(name)))
 }
 
 /// Returns true if the lock with this name is its own key.

@@ -31,8 +31,7 @@ pub(crate) fn check_program(command: &[OsString]) -> Result<(), Failure> {
 
 /// Returns the failure of a program whose start ended with this error.
 fn fail_to_start(errno: Errno, program: OsString) -> Result<(), Failure> {
-    Ending::NotStarted(errno.raw_os_error(), program).code()?;
-    Ok(())
+    Ending::NotStarted(errno.raw_os_error(), program).code().map(drop)
 }
 
 /// The path at which the system finds this program.

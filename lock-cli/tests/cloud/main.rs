@@ -12,6 +12,7 @@ mod aws_credentials;
 mod azure;
 mod host;
 mod kubernetes_credentials;
+mod kubernetes_proxy;
 mod manifests;
 mod privileges;
 #[path = "../command/repeating.rs"]

@@ -35,7 +35,7 @@ impl Screen {
         command.env("PS1", "$ ");
         command.env("TERM", "xterm");
         let child = pair.slave.spawn_command(command).unwrap();
-        let parser = Arc::new(Mutex::new(vt100::Parser::new(24, 100, 0)));
+        let parser = Arc::new(Mutex::new(screen_of(24, 100)));
         let mut reader = pair.master.try_clone_reader().unwrap();
         let screen = parser.clone();
         std::thread::spawn(move || {
@@ -77,6 +77,10 @@ impl Screen {
     pub(crate) fn end(mut self) -> u32 {
         until("the end of a process", || self.child.try_wait().unwrap()).exit_code()
     }
+}
+
+fn screen_of(rows: u16, columns: u16) -> vt100::Parser {
+    vt100::Parser::new(rows.try_into().unwrap(), columns.try_into().unwrap(), 0)
 }
 
 #[test]
@@ -267,7 +271,7 @@ fn help_and_tables_fit_eighty_columns() {
         let mut bytes = Vec::new();
         pair.master.try_clone_reader().unwrap().read_to_end(&mut bytes).unwrap();
         assert!(child.wait().unwrap().success() && !bytes.is_empty(), "{args:?}");
-        let mut parser = vt100::Parser::new(400, 80, 0);
+        let mut parser = screen_of(400, 80);
         parser.process(&bytes);
         assert!(!(0..400).any(|row| parser.screen().row_wrapped(row)), "{}", parser.screen().contents());
     }

@@ -103,7 +103,7 @@ async fn unknown_answer_is_temporary_once_the_handle_has_worked() -> Result<()> 
     let left = refusals.clone();
     let relay = Relay::to(shared_server().server(0), move |request| {
         let is_refused = request.line == "PUT /v1/txn"
-            && left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok();
+            && left.try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok();
         if is_refused { response(421, "misdirected") } else { request.forward() }
     });
     let store = store(vec![relay.endpoint]).await;

@@ -52,7 +52,7 @@ impl Deadline {
     pub(crate) fn extend(&self, now: Moment, deadline: Moment) -> bool {
         let deadline = deadline.as_nanos().min(LOST - 1);
         let later = |word: u64| (word & LOST == 0 && word > now.as_nanos()).then_some(word.max(deadline));
-        let extended = self.word.fetch_update(Ordering::AcqRel, Ordering::Acquire, later);
+        let extended = self.word.try_update(Ordering::AcqRel, Ordering::Acquire, later);
         if extended.is_ok_and(|before| before < deadline) {
             self.changed.notify_waiters();
         }
@@ -62,7 +62,7 @@ impl Deadline {
     /// Moves the deadline to `moment`, if that is earlier.
     pub(crate) fn limit(&self, moment: Moment) {
         let earlier = |word: u64| (word & LOST == 0).then_some(word.min(moment.as_nanos()));
-        if self.word.fetch_update(Ordering::AcqRel, Ordering::Acquire, earlier).is_ok() {
+        if self.word.try_update(Ordering::AcqRel, Ordering::Acquire, earlier).is_ok() {
             self.changed.notify_waiters();
         }
     }
@@ -71,7 +71,7 @@ impl Deadline {
     pub(crate) fn end(&self, reason: LossReason) -> bool {
         let ended = self
             .word
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, |word| (word & LOST == 0).then_some(encode(reason)))
+            .try_update(Ordering::AcqRel, Ordering::Acquire, |word| (word & LOST == 0).then_some(encode(reason)))
             .is_ok();
         if ended {
             self.changed.notify_waiters();

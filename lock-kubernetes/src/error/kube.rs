@@ -7,7 +7,7 @@ use lock_core::{Effect, Error, ErrorKind};
 pub(crate) fn of_kubeconfig(error: &KubeconfigError) -> Error {
     let why = match error {
         // The parser's message may quote a token.
-        KubeconfigError::Parse(_) | KubeconfigError::InvalidStructure(_) => "it is not a valid kubeconfig".to_owned(),
+        KubeconfigError::Parse(_) => "it is not a valid kubeconfig".to_owned(),
         other => root_cause(other, true),
     };
     Error::invalid_config(format!("cannot load the kubeconfig ({why}); check kubeconfig=, context= and KUBECONFIG"))
@@ -19,7 +19,7 @@ pub(crate) fn of_client(server: &str, error: &kube_client::Error, effect: Effect
         kube_client::Error::Auth(error) => {
             let why = match error {
                 // These may quote the plugin's output.
-                AuthError::AuthExecRun { status, .. } => format!("the credential plugin ended with {status}"),
+                AuthError::AuthExecRun { out, .. } => format!("the credential plugin ended with {}", out.status),
                 AuthError::AuthExecParse(_) | AuthError::AuthExec(_) => "the credential plugin failed".to_owned(),
                 other => root_cause(other, true),
             };
@@ -30,7 +30,7 @@ pub(crate) fn of_client(server: &str, error: &kube_client::Error, effect: Effect
         }
         kube_client::Error::Service(_) | kube_client::Error::HyperError(_) => root_cause(error, false),
         // Its message would show the proxy's password.
-        kube_client::Error::ProxyProtocolDisabled { .. } | kube_client::Error::ProxyProtocolUnsupported { .. } => {
+        kube_client::Error::ProxyProtocolUnsupported { .. } => {
             return Error::invalid_config("the kubeconfig's proxy-url is not supported; use an http:// proxy");
         }
         other => return Error::invalid_config(format!("cannot use {server} ({other}); check the kubeconfig")),

@@ -133,7 +133,7 @@ async fn only_the_release_of_a_short_known_lease_skips_the_standby() {
         [("short", minute), ("long", LONG_TTL), ("unseen", minute)].map(|(job, ttl)| Claim::new(name(job), ttl));
     for claim in &claims {
         let token = grant(&*before, claim).await.number();
-        claim.set_token(Some(token).filter(|_| claim.name().as_str() != "unseen"));
+        claim.set_token((claim.name().as_str() != "unseen").then_some(token));
     }
     server.set("synchronous_standby_names", "absent");
     open(&server.url()).await.release(&claims[0], Duration::ZERO).await.unwrap();

@@ -32,7 +32,7 @@ async fn take_locks(url: &str) -> ! {
     for task in 0..TASKS {
         let (locks, cycles) = (locks.clone(), cycles.clone());
         tasks.spawn(async move {
-            for cycle in 0_usize.. {
+            for cycle in 0..=usize::MAX {
                 // Some names are uncontended, and others are shared between processes.
                 let name = if task % 4 == 0 { format!("shared {task}") } else { format!("{task} of {process}") };
                 let guard = locks.lock(name).acquire().await.unwrap();

@@ -54,7 +54,7 @@ impl Caller {
     /// Returns true if the caller should make another round.
     pub(super) fn next_round(&self) -> bool {
         let take_one = |left: u64| left.checked_sub(1);
-        self.app.is_running() && self.rounds.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_one).is_ok()
+        self.app.is_running() && self.rounds.try_update(Ordering::Relaxed, Ordering::Relaxed, take_one).is_ok()
     }
 }
 

@@ -139,7 +139,7 @@ impl ZkSession {
         // Each path in the record is preceded by its length.
         let bytes = size_of::<i32>() + dir.path.len() + "/".len() + MAX_NAME_LENGTH;
         let add = |reserved| (reserved < MAX_PATH_BYTES).then_some(reserved + bytes);
-        self.path_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, add).ok()?;
+        self.path_bytes.try_update(Ordering::AcqRel, Ordering::Acquire, add).ok()?;
         Some(Reservation { reserved: self.path_bytes.clone(), bytes, may_have_node: AtomicBool::new(false) })
     }
 }

@@ -75,8 +75,8 @@ impl Model {
             _ => {}
         }
         let slots = if self.concurrent_renewals { 2 } else { 1 };
-        for slot in 0..slots {
-            match state.renewals[slot] {
+        for (slot, renewal) in state.renewals[..slots].iter().enumerate() {
+            match renewal {
                 None => actions.push(Action::BeginRenewal(slot)),
                 Some(_) => actions.extend([
                     Action::AdvanceRenewal(slot),

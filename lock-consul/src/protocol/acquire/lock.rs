@@ -153,7 +153,7 @@ async fn take(
 
 /// Returns the key that `consul lock` uses for the claim's name, unless this handle has used up its checks.
 fn neighbour_to_check(cx: &Context, claim: &Claim) -> Option<String> {
-    let may_check = cx.neighbour_checks.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok();
+    let may_check = cx.neighbour_checks.try_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok();
     if may_check { Some(cx.keys.semaphore_key(claim.name())) } else { None }
 }
 
