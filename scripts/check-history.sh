@@ -7,7 +7,7 @@
 set -euo pipefail
 scripts=$(dirname "$0")
 
-"$scripts/install-test-tools.sh" --go >&2 || exit 2
+command -v go >/dev/null || { echo "Go is missing; install Go 1.27" >&2; exit 2; }
 # `go run` would turn every failure into exit code 1.
 built=$(mktemp -d) || exit 2
 trap 'rm -rf "$built"' EXIT
