@@ -47,7 +47,7 @@ done <<'LIST'
 azure lock-object-store rustls/ring
 consul lock-consul rustls/ring
 etcd lock-etcd rustls/ring etcd-client/tls etcd-client/tls-roots
-kubernetes lock-kubernetes rustls/ring kube-client/rustls-tls kube-client/http-proxy
+kubernetes lock-kubernetes rustls/ring kube-client/rustls-tls
 mongodb lock-mongodb mongodb/rustls-tls mongodb/dns-resolver
 mysql lock-mysql rustls/ring sqlx/tls-rustls-ring-native-roots sqlx/mysql-rsa
 nats lock-nats rustls/ring

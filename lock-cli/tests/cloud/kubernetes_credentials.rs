@@ -119,3 +119,51 @@ fn kubernetes_keeps_its_token_while_the_next_is_rejected() {
     write_plugin(&host, &format!(r#"{choose}; status='"token": "'$token'", '$(expiry 4)"#));
     host.assert_release_survives_early_rotation();
 }
+
+#[test]
+fn kubernetes_secret_in_place_of_a_path_is_not_printed() {
+    let (host, _) = host("misplaced");
+    let ca = CLUSTER.ca();
+    write_kubeconfig(&host, &format!("client-certificate: {}, client-key: s3cret", ca.display()));
+    host.assert_refused(&[], "cannot use the kubeconfig's client-key");
+    write_kubeconfig(&host, "client-certificate: s3cret, client-key: s3cret");
+    host.assert_refused(&[], "cannot use the kubeconfig's client-certificate");
+    write_kubeconfig(&host, "tokenFile: s3cret");
+    host.assert_refused(&[], "cannot use the token file");
+    let contents = "s3cret".repeat(100);
+    for variable in [contents.clone(), format!("users:\n- user:\n    token: {contents}")] {
+        host.assert_refused(&[("KUBECONFIG", &variable)], "cannot load the kubeconfig");
+    }
+}
+
+#[test]
+fn kubernetes_token_works_beside_an_incomplete_certificate() {
+    let (host, token) = host("incomplete");
+    let only_certificate = format!("client-certificate: {}", CLUSTER.ca().display());
+    for rest in
+        ["client-certificate: '', client-key: ''", "client-certificate: gone, client-key: gone", &only_certificate]
+    {
+        write_kubeconfig(&host, &format!("token: {token}, {rest}"));
+        assert_eq!(host.lock(&[]), Ok(()), "{rest}");
+    }
+}
+
+#[test]
+fn kubernetes_config_may_have_long_comments_and_relative_paths() {
+    let (host, token) = host("comments");
+    host.write(".kube/token", &token);
+    host.write(".kube/ca.pem", &fs::read_to_string(CLUSTER.ca()).unwrap());
+    let path = write_kubeconfig(&host, "tokenFile: token");
+    let comments = format!("users:\n{}  ", "# - name: former\n".repeat(200));
+    let text = fs::read_to_string(&path).unwrap();
+    let text = text.replace("users: ", &comments).replace(CLUSTER.ca().to_str().unwrap(), "ca.pem");
+    fs::write(&path, &text).unwrap();
+    assert_eq!(host.lock(&[]), Ok(()));
+
+    let mut utf16: Vec<u8> = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    fs::write(&path, &utf16).unwrap();
+    assert_eq!(host.lock(&[]), Ok(()));
+    utf16.pop();
+    fs::write(&path, &utf16).unwrap();
+    host.assert_refused(&[], "save it as UTF-8");
+}

@@ -1,16 +1,15 @@
 //! [`ClusterSource`]: finds the cluster and the user, in a kubeconfig or in the pod.
 
-use std::env;
-use std::path::PathBuf;
 use std::sync::Mutex;
 
 use http::Uri;
 use kube_client::Config;
-use kube_client::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
+use kube_client::config::KubeConfigOptions;
 use lock_core::kit::locked;
 use lock_core::{Error, Result};
 use tokio::runtime::Handle;
 
+use super::kubeconfig;
 use crate::config::KubernetesConfig;
 use crate::error::kube as error;
 
@@ -83,8 +82,7 @@ async fn load(config: &KubernetesConfig) -> Result<(Config, Option<String>)> {
         })?;
         return Ok((cluster, None));
     }
-    let kubeconfig = config.kubeconfig.as_ref().map_or_else(read_default, Kubeconfig::read_from);
-    let kubeconfig = kubeconfig.map_err(|error| error::of_kubeconfig(&error))?;
+    let kubeconfig = kubeconfig::read(config.kubeconfig.as_deref())?;
     let clusters = kubeconfig.clusters.iter().filter_map(|named| named.cluster.as_ref());
     let proxies: Vec<Uri> = clusters.filter_map(|cluster| cluster.proxy_url.as_ref()?.parse().ok()).collect();
     let context = config.context.clone().or_else(|| kubeconfig.current_context.clone());
@@ -94,14 +92,4 @@ async fn load(config: &KubernetesConfig) -> Result<(Config, Option<String>)> {
     // The client would apply HTTPS_PROXY without regard to NO_PROXY.
     cluster.proxy_url.take_if(|proxy| !proxies.contains(proxy));
     Ok((cluster, context))
-}
-
-/// Skips the missing files of `KUBECONFIG`, as kubectl does, unless all are missing.
-fn read_default() -> Result<Kubeconfig, KubeconfigError> {
-    let list = env::var_os("KUBECONFIG").unwrap_or_default();
-    let files: Vec<PathBuf> = env::split_paths(&list).filter(|path| path.try_exists().unwrap_or(true)).collect();
-    if files.is_empty() {
-        return Kubeconfig::read();
-    }
-    files.iter().try_fold(Kubeconfig::default(), |merged, file| merged.merge(Kubeconfig::read_from(file)?))
 }

@@ -84,24 +84,51 @@ pub(super) async fn log_in(mut cluster: Config, is_first: bool, timeout: Duratio
         }
         (None, None) => {}
     }
-    embed_certificate_files(user);
+    if let Err(error) = embed_certificate_files(user) {
+        if !is_in_kubeconfig && authorization.is_none() {
+            return Err(error);
+        }
+        // The other login suffices, but `kube` would refuse half a certificate.
+        user.client_certificate_data = None;
+        user.client_key_data = None;
+    }
     let identity = json!({ "user": cluster.auth_info, "authorities": cluster.root_cert });
     let connection = Arc::new(ConnectionSettings { cluster, identity });
     Ok((Credentials { authorization, connection, is_from_plugin }, renewal))
 }
 
-/// Makes a renewed certificate at the same path count as another identity. An unreadable file is left to `kube`.
-fn embed_certificate_files(user: &mut AuthInfo) {
-    let encoded = |path: &Option<String>| -> Option<String> {
-        let contents = read_text(Path::new(path.as_ref()?), MAX_FILE_BYTES).ok()?;
-        Some(BASE64_STANDARD.encode(contents))
-    };
+/// Makes a renewed certificate at the same path count as another identity.
+///
+/// No path is left to `kube`, which would quote it in an error. It may be the key itself, under the wrong setting.
+fn embed_certificate_files(user: &mut AuthInfo) -> Result<()> {
+    let certificate_file = user.client_certificate.take();
+    let key_file = user.client_key.take();
+    let has_certificate = user.client_certificate_data.is_some() || certificate_file.is_some();
+    let has_key = user.client_key_data.is_some() || key_file.is_some();
+    if !has_certificate && !has_key {
+        return Ok(());
+    }
     if user.client_certificate_data.is_none() {
-        user.client_certificate_data = encoded(&user.client_certificate);
+        user.client_certificate_data = Some(read_encoded("client-certificate", certificate_file)?);
     }
     if user.client_key_data.is_none() {
-        user.client_key_data = encoded(&user.client_key).map(Into::into);
+        user.client_key_data = Some(read_encoded("client-key", key_file)?.into());
     }
+    Ok(())
+}
+
+fn read_encoded(setting: &str, path: Option<String>) -> Result<String> {
+    let refused = |why: String| {
+        Error::refused(
+            ErrorKind::Denied,
+            format!(
+                "cannot use the kubeconfig's {setting} ({why}); give the path of a PEM file, or use {setting}-data"
+            ),
+        )
+    };
+    let path = path.ok_or_else(|| refused("it is missing".to_owned()))?;
+    let contents = read_text(Path::new(&path), MAX_FILE_BYTES).map_err(|error| refused(error.to_string()))?;
+    Ok(BASE64_STANDARD.encode(contents))
 }
 
 fn read_token(path: &str) -> Result<HeaderValue> {
@@ -166,8 +193,12 @@ mod tests {
             std::fs::write(path, bytes).unwrap();
             assert_eq!(read_token(path).unwrap(), "Bearer ab", "{bytes:?}");
 
-            let mut user = AuthInfo { client_certificate: Some(path.to_owned()), ..AuthInfo::default() };
-            embed_certificate_files(&mut user);
+            let mut user = AuthInfo {
+                client_certificate: Some(path.to_owned()),
+                client_key: Some(path.to_owned()),
+                ..AuthInfo::default()
+            };
+            embed_certificate_files(&mut user).unwrap();
             assert_eq!(user.client_certificate_data, Some(BASE64_STANDARD.encode("ab\r\n")), "{bytes:?}");
         }
     }

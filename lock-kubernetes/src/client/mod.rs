@@ -5,6 +5,8 @@ mod cluster;
 #[cfg(feature = "kubeconfig")]
 mod connect;
 #[cfg(feature = "kubeconfig")]
+mod kubeconfig;
+#[cfg(feature = "kubeconfig")]
 mod login;
 #[cfg(feature = "kubeconfig")]
 mod stack;

@@ -5,11 +5,10 @@ use kube_client::config::KubeconfigError;
 use lock_core::{Effect, Error, ErrorKind};
 
 pub(crate) fn of_kubeconfig(error: &KubeconfigError) -> Error {
-    let why = match error {
-        // The parser's message may quote a token.
-        KubeconfigError::Parse(_) => "it is not a valid kubeconfig".to_owned(),
-        other => root_cause(other, true),
-    };
+    unusable_kubeconfig(&root_cause(error, true))
+}
+
+pub(crate) fn unusable_kubeconfig(why: &str) -> Error {
     Error::invalid_config(format!("cannot load the kubeconfig ({why}); check kubeconfig=, context= and KUBECONFIG"))
 }
 
