@@ -34,10 +34,14 @@ fn sound_store_passes_and_the_report_shows_the_faults() {
 fn lossy_failover_is_detected() {
     conclude(|| {
         let run = Run::once(None, &["--serve", "redis-replica", "--ttl", "1s"], 20);
-        // Every run must fail, because the promoted replica repeats tokens.
         let result = &run.result;
-        assert!(result.code == Some(1) && result.out.contains("for efficiency locks only"), "{result:?}");
         let checked = run.porcupine(HISTORY);
+        // The promoted replica repeats tokens, unless the first worker to reach it has seen the latest one and raises
+        // the counter. Only the independent checker can confirm that this happened after every failover.
+        if result.code == Some(0) && checked.code == Some(0) {
+            return Err(Inconclusive(format!("no failover repeated a token: {:?}", result.out)));
+        }
+        assert!(result.code == Some(1) && result.out.contains("for efficiency locks only"), "{result:?}");
         assert!(checked.code == Some(1) && checked.out.starts_with("rejected"), "{checked:?}");
 
         // An overlap also needs a holder that outlasts the promotion, which is slow on a busy machine.
