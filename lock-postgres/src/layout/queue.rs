@@ -44,6 +44,16 @@ const IS_EVICTED: &str =
 const HAS_WAITER: &str =
     "((select true from {q} z where z.name = w.name and z.expires_at > clock_timestamp() limit 1) is not null)";
 
+/// Like [`HAS_WAITER`], but false for a reader with only readers ahead, which the queue would admit anyway.
+///
+/// Otherwise a stream of readers could keep the queue alive for ever: each would enter it, only because the one before
+/// has just done so. A reader looks at no more entries than its position would, and any other claim at one.
+const IS_SHARE_RESERVED: &str = "((
+    select count(*) = {max_ahead} or min(least(z.most, w.most)) < 4294967295
+    from (
+        select z.most from {q} z where z.name = w.name and z.expires_at > clock_timestamp()
+        limit case when w.most = 4294967295 then {max_ahead} else 1 end) z) is true)";
+
 macro_rules! waiter_columns {
     () => {
         "z.holder as waiter, z.info as waiter_info,
@@ -209,11 +219,13 @@ fn stored_and_new_entries(condition: &str, order: &str, limit: u64) -> String {
 pub(crate) fn for_turn(sql: &str, turn: Turn, is_exclusive: bool) -> String {
     let (is_reserved, is_awaited, dequeue) = match turn {
         Turn::Unqueued => ("false", "false", ""),
-        Turn::Newcomer => (HAS_WAITER, "false", ""),
+        Turn::Newcomer if is_exclusive => (HAS_WAITER, "false", ""),
+        Turn::Newcomer => (IS_SHARE_RESERVED, "false", ""),
         Turn::Admitted => (IS_EVICTED, "true", DEQUEUE),
     };
     let tells_successor =
         if is_exclusive { format!("y.ttl < {}", (Contention::ENTRY_TTL / 2).as_micros()) } else { "true".to_owned() };
     let dequeue = dequeue.replace("{tells_successor}", &tells_successor).replace("{notify}", NOTIFY_DEPARTURE);
-    sql.replace("{is_reserved}", is_reserved).replace("{is_awaited}", is_awaited).replace("{dequeue}", &dequeue)
+    let is_reserved = is_reserved.replace("{max_ahead}", &MAX_AHEAD.to_string());
+    sql.replace("{is_reserved}", &is_reserved).replace("{is_awaited}", is_awaited).replace("{dequeue}", &dequeue)
 }

@@ -330,3 +330,34 @@ async fn permit_is_released_after_the_queue_table_has_become_unusable() {
         assert_eq!(store.release(&holder, Duration::ZERO).await.unwrap(), ReleaseOutcome::Held, "{change}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_reader_needs_no_queue_entry_unless_a_writer_waits() {
+    let table = Table::new().await;
+    table.server.psql(&format!(
+        "create sequence {0}_entries;
+         create function {0}_count() returns trigger language plpgsql as
+             'begin perform nextval(''{0}_entries''); return new; end';
+         create trigger count before insert on {0}_queue for each row execute function {0}_count()",
+        table.name
+    ));
+    let entries = || table.server.psql(&format!("select last_value from {}_entries", table.name));
+    let store = table.open().await;
+    let claim_of = |share| Claim::queueing(name(Contention::LONG_ENTRY_MARKER), LONG_TTL).with_share(share);
+    let is_refused = async |claim: Claim| matches!(store.request(&claim).await.unwrap(), Attempt::Held(_));
+
+    let writer = claim_of(Share::Write);
+    grant(&*store, &writer).await;
+    assert!(is_refused(claim_of(Share::Read)).await);
+    assert!(is_refused(claim_of(Share::Read)).await);
+    store.release(&writer, Duration::ZERO).await.unwrap();
+
+    // Both readers are still in the queue. They keep out a writer, but no further reader.
+    let before = entries();
+    grant(&*store, &claim_of(Share::Read)).await;
+    assert_eq!(entries(), before, "the reader has entered the queue");
+
+    // This writer is not the first waiter, so it leaves no mark. Only its entry stops the next reader.
+    assert!(is_refused(claim_of(Share::Write)).await);
+    assert!(is_refused(claim_of(Share::Read)).await, "a reader has overtaken a waiting writer");
+}

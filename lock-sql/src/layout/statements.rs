@@ -16,7 +16,7 @@ pub const MARK_INTERVAL: Duration = Duration::from_secs(1);
 pub enum Turn {
     /// It does not touch the queue table, which may be missing.
     Unqueued,
-    /// If the name has a live entry, only a holder is granted.
+    /// If the name has a live entry, only a holder is granted. A dialect may also grant a reader if only readers wait.
     Newcomer,
     /// The claim is granted unless it was evicted. A grant deletes its entry, and the lapsed entries ahead of it.
     Admitted,
