@@ -27,7 +27,7 @@ done)
 [ -n "$stores" ] || wrong "no store was found"
 
 # The core has these and nothing else, whatever features are on.
-core='async-trait|crc32fast|croner|encoding_rs|fnv|futures-util|getrandom|humantime|jiff|metrics|pem|percent-encoding|pin-project-lite|pollster|rustix|rustls|rustls-native-certs|serde|serde_json|strsim|tokio|tracing'
+core='async-trait|crc32fast|croner|encoding_rs|fnv|futures-util|getrandom|jiff|metrics|pem|percent-encoding|pin-project-lite|pollster|rustix|rustls|rustls-native-certs|serde|serde_json|strsim|tokio|tracing'
 extra=$(direct lock-core --all-features --edges normal,build | only "$core")
 [ -z "$extra" ] || wrong "lock-core imports" $extra
 

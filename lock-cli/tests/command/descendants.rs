@@ -153,7 +153,7 @@ fn detached_nested_run_outlives_the_outer_run() {
         while ! test -e held; do sleep 0.01; done";
     assert_eq!(sandbox.run(&["--ttl", SHORT_TTL, "demo"], script).end().code, Some(0));
     let ended = crate::command::sandbox::now();
-    let ttl = humantime::parse_duration(SHORT_TTL).unwrap().as_secs_f64();
+    let ttl = leasehold::internal::parse_duration(SHORT_TTL).unwrap().as_secs_f64();
     until("more than a TTL", || (crate::command::sandbox::now() > ended + ttl + 0.2).then_some(()));
     let held = sandbox.exec(&["status", "inner", "--json"]).json();
     assert_eq!(held["held"], true);

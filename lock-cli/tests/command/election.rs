@@ -136,7 +136,7 @@ fn candidate_survives_a_store_outage() {
     holder.signal(Signal::KILL);
     until("the outage notice", || sandbox.read("log").contains("waiting for the store: ").then_some(()));
     // The outage lasts longer than the candidate's TTL.
-    std::thread::sleep(humantime::parse_duration(SHORT_TTL).unwrap());
+    std::thread::sleep(leasehold::internal::parse_duration(SHORT_TTL).unwrap());
     drop(blocker);
     assert_eq!(candidate.end().out, "elected\n");
 }

@@ -107,7 +107,7 @@ fn ttl_that_zookeeper_shortens_is_reported_on_a_terminal() {
     let sandbox = Sandbox::at(url.clone());
     let guarantees = &sandbox.exec(&["doctor", "--json"]).json()["guarantees"];
     let longest = guarantees["limits"]["longest_ttl_ms"].as_u64().unwrap_or_else(|| panic!("{guarantees}"));
-    let shown = humantime::format_duration(std::time::Duration::from_millis(longest));
+    let shown = leasehold::internal::format_duration(std::time::Duration::from_millis(longest));
     let warning = format!("leasehold: warning: the store lowers the TTL from 20h to {shown};");
     advises(&sandbox, &format!("run --store {url} --ttl 20h a true"), &warning);
     advises(&sandbox, &format!("run --store {url} --ttl {longest}ms a true"), "");

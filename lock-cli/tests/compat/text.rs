@@ -47,7 +47,7 @@ pub(crate) fn pinned(dump: &str) -> String {
             _ => number.to_owned(),
         }
     });
-    let now = humantime::format_rfc3339_micros(now).to_string().replace('T', " ");
+    let now = format!("{:.6}", jiff::Timestamp::try_from(now).unwrap()).replace('T', " ");
     replace(&text, r"2[01]\d\d-\d\d-\d\d [\d:.]+", |time| {
         let year = if time <= now.as_str() { 2020 } else { 2100 };
         format!("{year}-01-01 00:00:00")

@@ -28,7 +28,7 @@ pub(crate) fn shortest_in(text: &str) -> Option<Duration> {
     parse_go_duration(range.split_once('=')?.0)
 }
 
-/// Parses a Go duration such as `1m30s`. `humantime` rejects some, such as `.5h`, and a break needs the true TTL.
+/// Parses a Go duration such as `1m30s`. `jiff` rejects some, such as `.5h`, and a break needs the true TTL.
 pub(crate) fn parse_go_duration(mut text: &str) -> Option<Duration> {
     const UNITS: [(&str, f64); 6] = [("ns", 1e-9), ("µs", 1e-6), ("ms", 1e-3), ("h", 3600.0), ("m", 60.0), ("s", 1.0)];
     let mut seconds = 0.0;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use jiff::Span;
 use jiff::civil::{Date, date};
+use jiff::fmt::friendly::{Designator, SpanPrinter};
 
 /// Months and years are counted from this day, so a month has 31 days, and a hundred years have 36,525.
 const FIRST_DAY: Date = date(2000, 1, 1);
@@ -39,12 +40,14 @@ fn parse(text: &str) -> Option<Duration> {
 
 /// Formats a duration so that [`parse_duration`] reads it back. The largest unit is days, because months differ in length.
 pub fn format_duration(duration: Duration) -> String {
+    // These designators are ASCII: `us` instead of `µs`.
+    const PRINTER: SpanPrinter = SpanPrinter::new().designator(Designator::HumanTime);
     let days = duration.as_secs() / DAY_SECONDS;
     let rest = duration - Duration::from_secs(days * DAY_SECONDS);
-    let rest_text = humantime::format_duration(rest);
+    let rest_text = PRINTER.unsigned_duration_to_string(&rest);
     let unit = if days == 1 { "day" } else { "days" };
     if days == 0 {
-        rest_text.to_string()
+        rest_text
     } else if rest.is_zero() {
         format!("{days}{unit}")
     } else {
@@ -86,6 +89,8 @@ mod tests {
     #[test]
     fn formatted_duration_reads_back() {
         assert_eq!(format_duration(Duration::from_secs(45 * DAY_SECONDS)), "45days");
+        assert_eq!(format_duration(Duration::ZERO), "0s");
+        assert_eq!(format_duration(Duration::new(DAY_SECONDS + 3723, 4_005_006)), "1day 1h 2m 3s 4ms 5us 6ns");
         for seconds in [0, 1, 61, DAY_SECONDS, DAY_SECONDS + 1, 45 * DAY_SECONDS + 3601, 40_000 * DAY_SECONDS] {
             for nanos in [0, 1, 1_000, 123_456_789] {
                 let duration = Duration::new(seconds, nanos);
