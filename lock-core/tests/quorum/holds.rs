@@ -36,6 +36,21 @@ async fn hold_survives_one_missed_release() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn hold_reaches_a_member_that_has_only_answered_a_renewal() {
+    let fixture = Fixture::of(3).await;
+    let guard = acquire_with_bare_majority(&fixture, fixture.locks().lock("job")).await;
+    // The last member reports the lease as missing, although it has never had it.
+    guard.renew().await.unwrap();
+    sleep(SECOND / 10).await;
+    fixture.always([1], ALL, Disturbance::Fail);
+    guard.release().await.unwrap();
+
+    sleep(HOLD / 2).await;
+    let lock = Locks::builder_of(fixture.other().await).build().lock("job");
+    assert!(lock.try_acquire().await.unwrap().is_none());
+}
+
+#[tokio::test(start_paused = true)]
 async fn silent_member_does_not_delay_the_release() {
     let fixture = Fixture::of(3).await;
     let guard = acquire_with_bare_majority(&fixture, fixture.locks().lock("job")).await;
