@@ -76,6 +76,8 @@ async fn stale_leader_keeps_no_guard_valid_past_the_next_grant() {
     let (consul, mut random) = (Arc::new(Consul::start(3)), Random::new(7));
     let (mut answered, mut fooled, mut latest) = (0, 0, Duration::ZERO);
     for cut in 0..cuts() {
+        // The last cut's leader must vote again, or this pause would leave no majority to elect another.
+        consul.wait_for_voters();
         let (stale, endpoints) = (consul.leader(), consul.endpoints());
         let others = endpoints.iter().enumerate().filter(|(at, _)| *at != stale).map(|(_, e)| e.clone()).collect();
         // A grant of the next holder may take as long as an election.

@@ -192,8 +192,9 @@ impl Consul {
         self.wait_for_voters();
     }
 
-    /// A server that autopilot has removed returns without a vote, so the next fault could cost the majority.
-    fn wait_for_voters(&self) {
+    /// Waits until every server votes. One that autopilot has removed returns without a vote, so the next fault could
+    /// cost the majority.
+    pub fn wait_for_voters(&self) {
         let count = self.servers.len();
         let all_vote = |(status, raft): &(u16, String)| {
             // With a caller's own ACL settings, there is no token to ask with.
