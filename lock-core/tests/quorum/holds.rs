@@ -51,6 +51,29 @@ async fn hold_reaches_a_member_that_has_only_answered_a_renewal() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn hold_reaches_a_member_whose_earlier_vote_was_withdrawn() {
+    let fixture = Fixture::of(3).await;
+    let ours = claim();
+    // The last member grants a ballot that is already lost, and does not answer the withdrawal.
+    fixture.always(0..2, &[Call::Request], Disturbance::Fail);
+    fixture.always([2], &[Call::Request], Disturbance::DelayReply(LIMIT / 4));
+    fixture.always([2], &[Call::Release], Disturbance::LoseReply);
+    fixture.quorum.request(&ours).await.unwrap_err();
+    sleep(LIMIT / 2).await;
+    fixture.heal();
+    assert!(!ours.is_retired(), "a caller would use another claim for the next ballot");
+    granted(&*fixture.quorum, &ours).await;
+    sleep(SECOND).await;
+    assert_eq!(fixture.held_at(&job()).await, 2);
+
+    fixture.always([1], ALL, Disturbance::Fail);
+    fixture.quorum.release(&ours, HOLD).await.unwrap();
+    sleep(HOLD / 2).await;
+    let lock = Locks::builder_of(fixture.other().await).build().lock("job");
+    assert!(lock.try_acquire().await.unwrap().is_none());
+}
+
+#[tokio::test(start_paused = true)]
 async fn silent_member_does_not_delay_the_release() {
     let fixture = Fixture::of(3).await;
     let guard = acquire_with_bare_majority(&fixture, fixture.locks().lock("job")).await;
