@@ -15,10 +15,10 @@
 # The published pages come from whole runs, so the last four write to target/performance instead.
 #
 # `cargo bench -p store-benches --all-features --no-run` prints the path of a benchmark executable.
-#
-#   LEASEHOLD_BENCH_BASELINE  an earlier build's executable, measured as one more client; ../leasehold is its command.
+# Its command is the nearest file called `leasehold` in the directories above it.
+#   LEASEHOLD_BENCH_BASELINE  an earlier build's executable, measured as one more client.
 #                             Only --features shows it on the pages, and keeps its figures for later runs.
-#   LEASEHOLD_BENCH_PROGRAM   the executable to run; nothing is then installed or built; ../leasehold is its command
+#   LEASEHOLD_BENCH_PROGRAM   the executable to run; nothing is then installed or built
 #   LEASEHOLD_BENCH_PEERS     the directory of the built peers, if not target/peers
 #   TMPDIR                    where the servers keep their data, by default /var/tmp; it should be on a disk
 set -euo pipefail

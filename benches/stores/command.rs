@@ -53,13 +53,11 @@ fn count(field: &Field, program: &Path) -> Result<Traffic, Reason> {
     Ok(counts.into_iter().min().unwrap_or_default())
 }
 
-/// The command of the same profile as a benchmark executable, which is in its `deps` directory.
+/// The command of the same profile as a benchmark executable, which cargo puts somewhere below the command's directory.
 pub(crate) fn command_beside(benchmark: &Path) -> Result<PathBuf, Reason> {
-    let program = benchmark.ancestors().nth(2).unwrap_or(benchmark).join("leasehold");
-    if !program.is_file() {
-        return Err(format!("{} is missing; run cargo build --release --package lock-cli", program.display()));
-    }
-    Ok(program)
+    benchmark.ancestors().map(|directory| directory.join("leasehold")).find(|program| program.is_file()).ok_or_else(
+        || format!("no command is above {}; run cargo build --release --package lock-cli", benchmark.display()),
+    )
 }
 
 /// A declared tick would spare ZooKeeper's command a probe that it makes by default.
