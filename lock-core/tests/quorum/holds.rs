@@ -74,6 +74,29 @@ async fn hold_reaches_a_member_whose_earlier_vote_was_withdrawn() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn release_of_a_lost_lease_leaves_no_hold() {
+    for is_broken in [false, true] {
+        let fixture = Fixture::of(3).await;
+        let guard = acquire_with_bare_majority(&fixture, fixture.locks().lock("job")).await;
+        if is_broken {
+            break_now(&Locks::builder_of(fixture.other().await).build(), "job").await;
+        } else {
+            fixture.always(0..3, ALL, Disturbance::Fail);
+            sleep(12 * SECOND).await;
+            fixture.heal();
+        }
+        assert!(guard.release().await.unwrap_err().loss().is_some(), "broken: {is_broken}");
+
+        sleep(SECOND).await;
+        // A hold at one member would keep it out of the next lease, which could then not survive another's failure.
+        let next = fixture.locks().lock("job").acquire().await.unwrap();
+        sleep(SECOND).await;
+        fixture.always([0], ALL, Disturbance::Fail);
+        next.renew().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn silent_member_does_not_delay_the_release() {
     let fixture = Fixture::of(3).await;
     let guard = acquire_with_bare_majority(&fixture, fixture.locks().lock("job")).await;
