@@ -3,10 +3,17 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use tokio::time::{Instant, timeout};
+
 use super::Quorum;
+use super::call::bounded;
 use super::rules::Rules;
 use crate::contract::{BreakMode, Eviction, LockStore};
 use crate::types::{Effect, FencingToken, HeldBy, LockName, Result};
+
+/// The round trips that a break can take at one member. On Redis, it reads a placeholder, ends the lease and wakes the
+/// waiters, and sends each of the last two again if the server lacks its script.
+const MAX_ROUND_TRIPS: u32 = 5;
 
 impl Quorum {
     /// Evicts the holder that was seen from every member that has it; `None` if no majority had it.
@@ -16,17 +23,26 @@ impl Quorum {
         if seen.waiting {
             return Ok(None);
         }
-        let answers = self.all(|store| {
+        let limit = self.admin_limit();
+        let mut answers = self.each(|at, store| {
             let name = name.clone();
             let seen = seen.clone();
-            async move { evict_from(&*store, &name, seen, how).await }
+            let call = async move { evict_from(&*store?, &name, seen, how).await };
+            bounded(at, limit.saturating_mul(MAX_ROUND_TRIPS), call)
         });
+        let started = Instant::now();
+        let too_many = self.rules().too_many();
         let mut evicted = Vec::new();
         let mut failed = Vec::new();
-        for answer in answers.await {
+        let mut not_held = 0;
+        loop {
+            // Once the result is known, a silent member delays it only as long as it delays other calls.
+            let is_decided = evicted.len() >= self.majority() || not_held >= too_many;
+            let patience = if is_decided { limit.saturating_sub(started.elapsed()) } else { Duration::MAX };
+            let Ok(Some((_, answer))) = timeout(patience, answers.recv()).await else { break };
             match answer {
                 Ok(Some(eviction)) => evicted.push(eviction),
-                Ok(None) => {}
+                Ok(None) => not_held += 1,
                 Err(error) => failed.push(error),
             }
         }

@@ -1,5 +1,6 @@
 //! A quorum whose members fail, hang, split their votes, lose data and return.
 
+mod breaking;
 mod detached;
 mod diagnosis;
 mod holds;
