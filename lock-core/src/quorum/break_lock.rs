@@ -6,14 +6,10 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 use super::Quorum;
-use super::call::bounded;
+use super::call::{bounded, break_timeout};
 use super::rules::Rules;
 use crate::contract::{BreakMode, Eviction, LockStore};
 use crate::types::{Effect, FencingToken, HeldBy, LockName, Result};
-
-/// The round trips that a break can take at one member. On Redis, it reads a placeholder, ends the lease and wakes the
-/// waiters, and sends each of the last two again if the server lacks its script.
-const MAX_ROUND_TRIPS: u32 = 5;
 
 impl Quorum {
     /// Evicts the holder that was seen from every member that has it; `None` if no majority had it.
@@ -28,7 +24,7 @@ impl Quorum {
             let name = name.clone();
             let seen = seen.clone();
             let call = async move { evict_from(&*store?, &name, seen, how).await };
-            bounded(at, limit.saturating_mul(MAX_ROUND_TRIPS), call)
+            bounded(at, break_timeout(limit), call)
         });
         let started = Instant::now();
         let too_many = self.rules().too_many();

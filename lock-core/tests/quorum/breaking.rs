@@ -4,6 +4,7 @@ use tokio::time::Instant;
 
 use crate::quorum::*;
 
+const SLOW: Duration = Duration::from_millis(150);
 const SILENT: Duration = Duration::from_secs(3600);
 
 /// Breaks a lease that the members at `holders` have. Returns the result and the time that it took.
@@ -24,14 +25,14 @@ async fn break_at(break_times: [Duration; 3], holders: &[usize]) -> (Result<Opti
 }
 
 #[tokio::test(start_paused = true)]
-async fn break_may_take_several_member_timeouts() {
-    let (broken, _) = break_at([3 * LIMIT; 3], &[0, 1, 2]).await;
+async fn break_may_take_longer_than_one_call() {
+    let (broken, _) = break_at([SLOW; 3], &[0, 1, 2]).await;
     assert!(broken.unwrap().is_some());
 }
 
 #[tokio::test(start_paused = true)]
 async fn break_waits_for_the_member_that_decides() {
-    let (broken, _) = break_at([Duration::ZERO, Duration::ZERO, 3 * LIMIT], &[0, 2]).await;
+    let (broken, _) = break_at([Duration::ZERO, Duration::ZERO, SLOW], &[0, 2]).await;
     assert!(broken.unwrap().is_some());
 }
 
@@ -45,8 +46,8 @@ async fn silent_member_delays_a_decided_break_by_one_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn break_fails_without_a_majority() {
-    let (broken, time) = break_at([Duration::ZERO, SILENT, SILENT], &[0, 1, 2]).await;
+async fn eviction_does_not_count_once_the_holder_can_have_regained_another_member() {
+    let (broken, time) = break_at([Duration::ZERO, 3 * LIMIT, SILENT], &[0, 1, 2]).await;
     assert!(broken.unwrap_err().may_have_taken_effect());
-    assert_eq!(time, 5 * LIMIT);
+    assert_eq!(time, 2 * LIMIT);
 }
