@@ -45,7 +45,7 @@ async fn try_once(engine: &Arc<Engine>, wanted: &AcquireRequest, started: Moment
         sent = engine.clock.now();
     }
     pending.send(sent);
-    match pending.answer(engine.call_timeout).await? {
+    match pending.answer(engine.call_timeout, None).await? {
         Answer::Granted => pending.accept().await.map(Some),
         Answer::Held(_) => {
             observe::contended(pending.claim.observed());
@@ -61,7 +61,7 @@ async fn wait(engine: &Arc<Engine>, wanted: &AcquireRequest, started: Moment) ->
         place.pending.send(started);
         tokio::select! {
             biased;
-            answer = place.pending.answer(engine.call_timeout) => first = Some(answer),
+            answer = place.pending.answer(engine.call_timeout, wanted.wait_ends(started)) => first = Some(answer),
             // A later caller may be granted first, and only the loop can take over that grant.
             () = place.ticket.joined() => {}
         }

@@ -1,13 +1,21 @@
 //! [`Backlog`]: tells a call that waits behind earlier ones from a call that is lost.
 //!
 //! Simultaneous calls queue up in the client, the network or the server, and the last may wait longer than the call
-//! timeout. While the store still answers earlier calls, that is no outage. Answers to later calls prove nothing, because
-//! they could hide a dead connection.
+//! timeout. While the store still answers earlier calls, that is no outage. So a call is awaited until one call timeout
+//! after the last answer to an earlier one. Answers to later calls prove nothing, because they could hide a dead
+//! connection.
+//!
+//! Requests, releases and calls about run records share the store's connections, so they share one backlog. For example,
+//! the release of one job can wait behind the records of a hundred others.
+//!
+//! A request counts only the calls of its own *burst*, which were sent shortly before it. New requests arrive whether or
+//! not the store keeps up, so under lasting overload each would otherwise wait longer than the one before.
 
 use std::collections::VecDeque;
-use std::future::Future;
-use std::pin::pin;
+use std::future::{Future, poll_fn};
+use std::pin::Pin;
 use std::sync::Mutex;
+use std::task::Poll;
 use std::time::Duration;
 
 use crate::sync::locked;
@@ -16,10 +24,14 @@ use crate::types::{Clock, Moment, Result};
 /// Calls that are sent within this time share an entry, which bounds the memory at any rate.
 const SEND_RESOLUTION: Duration = Duration::from_millis(1);
 
+/// A burst lasts for a quarter of the call timeout.
+const BURSTS_PER_CALL_TIMEOUT: u32 = 4;
+
 /// The store's recent answers.
-#[derive(Default)]
 pub(super) struct Backlog {
-    /// Both times rise from front to back.
+    clock: Clock,
+    call_timeout: Duration,
+    /// In the order of sending.
     answered: Mutex<VecDeque<AnsweredCall>>,
 }
 
@@ -30,54 +42,76 @@ struct AnsweredCall {
 }
 
 impl Backlog {
-    /// Awaits a call. Returns `None` once `limit` has passed since its start, and since the last answer to an earlier one.
-    pub(super) async fn answer_within<T>(
+    pub(super) fn new(clock: Clock, call_timeout: Duration) -> Backlog {
+        Backlog { clock, call_timeout, answered: Mutex::default() }
+    }
+
+    /// The time within which calls count as simultaneous.
+    pub(super) fn burst_time(&self) -> Duration {
+        self.call_timeout / BURSTS_PER_CALL_TIMEOUT
+    }
+
+    /// Awaits a call that was `sent` then, and notes its answer.
+    pub(super) fn track<T>(
         &self,
-        clock: &Clock,
-        limit: Duration,
-        call: impl Future<Output = Result<T>>,
-    ) -> Option<Result<T>> {
-        let sent = clock.now();
-        let mut call = pin!(call);
-        let mut time_left = limit;
-        loop {
-            if let Ok(answer) = tokio::time::timeout(time_left, call.as_mut()).await {
-                if answer.is_ok() {
-                    self.note_answer(clock, limit, sent);
-                }
-                return Some(answer);
+        sent: Moment,
+        mut call: impl Future<Output = Result<T>> + Unpin,
+    ) -> impl Future<Output = Result<T>> {
+        let mut has_waited = false;
+        poll_fn(move |context| {
+            let Poll::Ready(answer) = Pin::new(&mut call).poll(context) else {
+                has_waited = true;
+                return Poll::Pending;
+            };
+            // A call that is answered at once has delayed no other, so a store in memory never takes the mutex.
+            if has_waited && answer.is_ok() {
+                self.note_answer(sent);
             }
-            time_left = self.time_left(clock, sent);
-            if time_left.is_zero() {
-                return None;
-            }
-        }
+            Poll::Ready(answer)
+        })
     }
 
     /// Notes that the store has just answered a call.
-    pub(super) fn note_answer(&self, clock: &Clock, limit: Duration, sent: Moment) {
+    pub(super) fn note_answer(&self, sent: Moment) {
         let mut answered = locked(&self.answered);
-        // Read under the lock, so that the entries stay in order.
-        let now = clock.now();
+        // Read under the lock, so that no entry is moved back in time.
+        let now = self.clock.now();
         while answered.front().is_some_and(|oldest| oldest.extends_until <= now) {
             answered.pop_front();
         }
-        // A call that is behind a later one is also behind this one, whose answer is newer.
-        while answered.back().is_some_and(|last| last.sent > sent) {
-            answered.pop_back();
+        let extends_until = now.after(self.call_timeout);
+        let earlier_count = answered.partition_point(|call| call.sent <= sent);
+        if let Some(previous) = answered.range_mut(..earlier_count).next_back()
+            && sent.since(previous.sent) < SEND_RESOLUTION
+        {
+            previous.extends_until = extends_until;
+            return;
         }
-        let extends_until = now.after(limit);
-        match answered.back_mut() {
-            Some(last) if sent.since(last.sent) < SEND_RESOLUTION => last.extends_until = extends_until,
-            _ => answered.push_back(AnsweredCall { sent, extends_until }),
-        }
+        answered.insert(earlier_count, AnsweredCall { sent, extends_until });
     }
 
     /// The time until one call timeout after the last answer to a call from before `sent`.
-    pub(super) fn time_left(&self, clock: &Clock, sent: Moment) -> Duration {
+    pub(super) fn time_left(&self, sent: Moment) -> Duration {
+        self.time_left_behind(sent, Duration::MAX)
+    }
+
+    /// Like [`time_left`](Backlog::time_left), but only the calls of the same burst count.
+    pub(super) fn time_left_in_burst(&self, sent: Moment) -> Duration {
+        self.time_left_behind(sent, self.burst_time())
+    }
+
+    /// True if the store has answered a call from before `sent` within half a call timeout. An older answer may have
+    /// been on its way when an outage began.
+    pub(super) fn is_advancing_before(&self, sent: Moment) -> bool {
+        self.time_left(sent) > self.call_timeout / 2
+    }
+
+    /// The time until one call timeout after the last answer to a call from at most `max_lead` before `sent`.
+    fn time_left_behind(&self, sent: Moment, max_lead: Duration) -> Duration {
         let answered = locked(&self.answered);
-        let earlier_count = answered.partition_point(|call| call.sent <= sent);
-        let Some(last_earlier) = earlier_count.checked_sub(1) else { return Duration::ZERO };
-        clock.until(answered[last_earlier].extends_until)
+        let start = answered.partition_point(|call| sent.since(call.sent) > max_lead);
+        let end = answered.partition_point(|call| call.sent <= sent);
+        let latest = answered.range(start..end).map(|call| call.extends_until).max();
+        latest.map_or(Duration::ZERO, |latest| self.clock.until(latest))
     }
 }

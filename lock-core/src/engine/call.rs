@@ -11,8 +11,18 @@ use tokio::task::coop::unconstrained;
 use crate::types::{Effect, Error, ErrorKind, Result};
 
 /// Awaits `call`; `None` if it takes longer than `limit`.
-pub(crate) async fn answer_within<T>(
+pub(crate) fn answer_within<T>(
     limit: Duration,
+    doing: &str,
+    call: impl Future<Output = Result<T>>,
+) -> impl Future<Output = Option<Result<T>>> {
+    answer_with_extensions(limit, || Duration::ZERO, doing, call)
+}
+
+/// Like [`answer_within`], but whenever the time is up, `extension` says how much longer to wait.
+pub(super) async fn answer_with_extensions<T>(
+    limit: Duration,
+    mut extension: impl FnMut() -> Duration,
     doing: &str,
     call: impl Future<Output = Result<T>>,
 ) -> Option<Result<T>> {
@@ -28,10 +38,12 @@ pub(crate) async fn answer_within<T>(
             // A call that exhausts the task's cooperative budget must not delay its timeout.
             timer.set(Some(unconstrained(tokio::time::sleep(limit))));
         }
-        if let Some(timer) = timer.as_mut().as_pin_mut()
-            && timer.poll(context).is_ready()
-        {
-            return Poll::Ready(None);
+        while timer.as_mut().as_pin_mut().is_some_and(|timer| timer.poll(context).is_ready()) {
+            let time_left = extension();
+            if time_left.is_zero() {
+                return Poll::Ready(None);
+            }
+            timer.set(Some(unconstrained(tokio::time::sleep(time_left))));
         }
         Poll::Pending
     })

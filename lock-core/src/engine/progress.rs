@@ -1,79 +1,50 @@
-//! [`Progress`]: tells a release that waits behind this engine's other calls from one that is lost.
+//! [`Progress`]: tells a release that waits behind other releases from one that is lost.
 //!
-//! Thousands of simultaneous calls queue up in the client or the server, and the last may wait longer than the call
-//! timeout. So a release keeps waiting:
-//!
-//! - while other releases are answered, until a later one is among them;
-//! - until one call timeout after the last answer to a request that was sent before it.
-//!
-//! Later requests and renewals extend nothing, because they could hide a dead connection.
+//! A release waits for as long as the [backlog](super::backlog) before it is answered. But the releases of a burst may
+//! complete in any order, so it also waits while other releases are answered, until a later one is among them.
 
 use std::future::Future;
-use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::backlog::Backlog;
-use super::call::answer_within;
-use crate::types::{Clock, Moment, Result};
+use super::call::answer_with_extensions;
+use crate::types::{Moment, Result};
 
-/// While other releases complete, a release's timeout is repeatedly extended by a quarter. Releases that start within
-/// that time of each other may complete in any order.
-const EXTENSIONS_PER_LIMIT: u32 = 4;
-
-/// The store's recent answers.
+/// The store's recent answers to releases.
 #[derive(Default)]
 pub(super) struct Progress {
     /// The number of releases that have succeeded.
     answers: AtomicU64,
     /// The latest start time of a completed release, in nanoseconds.
     newest_answered: AtomicU64,
-    requests: Backlog,
 }
 
 impl Progress {
     /// Awaits a release that started at `began`. Returns `None` once `limit` and its extensions have passed.
     pub(super) async fn answer_within<T>(
         &self,
-        clock: &Clock,
+        backlog: &Backlog,
         limit: Duration,
         began: Moment,
-        release: impl Future<Output = Result<T>>,
+        release: impl Future<Output = Result<T>> + Unpin,
     ) -> Option<Result<T>> {
-        let mut release = pin!(release);
-        let mut timeout = limit;
-        loop {
-            let answers_before = self.answers.load(Ordering::Relaxed);
-            if let Some(answer) = answer_within(timeout, "a release", release.as_mut()).await {
-                if answer.is_ok() {
-                    self.answers.fetch_add(1, Ordering::Relaxed);
-                    self.newest_answered.fetch_max(began.as_nanos(), Ordering::Relaxed);
-                }
-                return Some(answer);
-            }
-            let extension = limit / EXTENSIONS_PER_LIMIT;
-            let newest_answered = self.newest_answered.load(Ordering::Relaxed);
-            let is_overtaken = newest_answered > began.after(extension).as_nanos();
-            let are_others_answered = self.answers.load(Ordering::Relaxed) != answers_before;
+        let mut answers_seen = self.answers.load(Ordering::Relaxed);
+        let extension = || {
+            let answers = self.answers.load(Ordering::Relaxed);
+            let are_others_answered = answers != answers_seen;
+            answers_seen = answers;
+            let burst_ends = began.after(backlog.burst_time());
+            let is_overtaken = self.newest_answered.load(Ordering::Relaxed) > burst_ends.as_nanos();
 
-            timeout = self.requests.time_left(clock, began);
-            if are_others_answered && !is_overtaken {
-                timeout = timeout.max(extension);
-            }
-            if timeout.is_zero() {
-                return None;
-            }
+            let time_left = backlog.time_left(began);
+            if are_others_answered && !is_overtaken { time_left.max(backlog.burst_time()) } else { time_left }
+        };
+        let answer = answer_with_extensions(limit, extension, "a release", backlog.track(began, release)).await;
+        if let Some(Ok(_)) = answer {
+            self.answers.fetch_add(1, Ordering::Relaxed);
+            self.newest_answered.fetch_max(began.as_nanos(), Ordering::Relaxed);
         }
-    }
-
-    /// Notes that the store has just answered a request.
-    pub(super) fn note_request(&self, clock: &Clock, limit: Duration, sent: Moment) {
-        self.requests.note_answer(clock, limit, sent);
-    }
-
-    /// True if the store has answered a request from before `sent` within the last half of `limit`. An older answer
-    /// may have been on its way when an outage began.
-    pub(super) fn is_in_backlog(&self, clock: &Clock, limit: Duration, sent: Moment) -> bool {
-        self.requests.time_left(clock, sent) > limit / 2
+        answer
     }
 }

@@ -7,7 +7,7 @@ use super::caller::Caller;
 use super::queue::Terms;
 use crate::contract::Claim;
 use crate::observe::ClassMeter;
-use crate::types::{HeldBy, Holder, HolderInfo, LockName, Share};
+use crate::types::{HeldBy, Holder, HolderInfo, LockName, Moment, Share};
 
 /// The caller's parameters for an acquisition.
 pub(crate) struct AcquireRequest {
@@ -64,6 +64,15 @@ impl AcquireRequest {
             claim = claim.with_holder(holder);
         }
         claim
+    }
+
+    /// The end of a wait that `started` then; `None` if it has no limit.
+    pub(super) fn wait_ends(&self, started: Moment) -> Option<Moment> {
+        match self.wait_limit {
+            WaitLimit::None => Some(started),
+            WaitLimit::For(limit) => Some(started.after(limit)),
+            WaitLimit::Unlimited => None,
+        }
     }
 
     pub(super) fn is_for_name_of(&self, claim: &Claim) -> bool {

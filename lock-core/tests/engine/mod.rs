@@ -1,5 +1,6 @@
 //! The core's public API, in paused time, on a store that can inject faults and count calls.
 
+mod bursts;
 mod cancellation;
 mod deadlines;
 mod denials;

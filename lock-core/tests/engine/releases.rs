@@ -178,7 +178,8 @@ async fn reply_from_the_start_of_an_outage_is_no_sign_of_a_backlog() {
     store.script(Call::Release, [Disturbance::Hang]);
     let began = Instant::now();
     let _answered = tokio::spawn(locks.lock("answered").acquire());
-    let repeated = tokio::spawn(locks.lock("repeated").acquire());
+    // With this TTL, the request is repeated after one call timeout, although its burst has had an answer.
+    let repeated = tokio::spawn(locks.lock("repeated").ttl(10 * SECOND).acquire());
     sleep(SECOND / 10).await;
     assert_eq!(guard.release().await.unwrap_err().kind(), ErrorKind::TimedOut);
     assert_eq!(began.elapsed(), SECOND + Locks::DEFAULT_CALL_TIMEOUT);
