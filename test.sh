@@ -5,7 +5,6 @@
 #   ./test.sh --all-stores        the standard tier, which CI runs: also the other stores, all regression tests and the manual
 #   ./test.sh STORE               the standard tier for one store
 #   ./test.sh --full [STORE]      also load tests, more seeds, models, mutants and every deployment variant
-#   ./test.sh --full --resume     only the programs without a pass in tests/full-tier.txt, where it records their results
 #   ./test.sh --full --part PART  only one part: tests, load or releases; or platforms, the packaging step
 #   ./test.sh --install [--full]  only install
 #   ./test.sh -p CRATE [FILTER]   only the tests of this crate that have FILTER in their name
@@ -15,7 +14,7 @@ cd "$(dirname "$0")"
 fail() { printf 'test.sh: %s\n' "$*" >&2; exit 1; }
 
 case ${1:-} in
-  -h | --help) sed -n '2,11s/^# \{0,1\}//p' "$0" && exit ;;
+  -h | --help) sed -n '2,10s/^# \{0,1\}//p' "$0" && exit ;;
   --install) exec scripts/install-test-tools.sh "${@:2}" ;;
 esac
 [ "$(uname -s)" = Linux ] || fail "the servers' tests need Linux; elsewhere, run: cargo test -p lock-core -p lock-sqlite --lib --test integration --test conformance"

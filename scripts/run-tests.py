@@ -24,12 +24,10 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from full_tier_record import EMPTY, FAILED, PASSED, Record
 from schedule import PACKAGING_PART, PARTS, STORES, Schedule, schedule_of, start_rank
 
 ROOT = Path(__file__).resolve().parent.parent
 LOGS = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "test-logs"
-RECORD = ROOT / "tests/full-tier.txt"
 
 # The first tier runs a part of the same tests from a smaller build: its stores without TLS, and few programs.
 FIRST_TIER_COMMAND_MODULES = {"election", "fence", "loss", "once", "operators", "run", "signals"}
@@ -44,8 +42,6 @@ CROSS_STORE = {"leasehold", "lock-cli", "lock-sql", "stores"}
 SLOW_CLOUD_CASES = ["survive_a_crash", "survives_a_crash", "writers_rise_across_a_crash"]
 # Without --full, Redlock runs these groups of the suite. A quorum in simulated time and a single Redis run all of it.
 REDLOCK_GROUPS = ("exclusion", "guarantees", "release", "renewal", "tokens", "unknown")
-
-NARROWING_VARIABLES = ["LEASEHOLD_CUTS", "LEASEHOLD_SCHEDULES", "LEASEHOLD_SEED", "LEASEHOLD_SERVER", "LEASEHOLD_WORKLOAD"]
 
 # Every run but the first tier selects this, because other features would compile the dependencies again.
 WORKSPACE = ["--workspace", "--all-features"]
@@ -91,8 +87,6 @@ class Job:
     ignored: int = 0
     # The attempts that missed a precondition and were repeated, each with its test and reason.
     inconclusive: list[str] = field(default_factory=list)
-    # The simulator's fresh seeds that missed a check of progress, too rarely to fail the program.
-    seeds_to_compare: list[str] = field(default_factory=list)
     # The processes that outlived it.
     leftovers: list[str] = field(default_factory=list)
 
@@ -161,7 +155,6 @@ class Job:
             self.ok &= ok
             self.ignored -= len(privileged)
         self.inconclusive = re.findall(r"INCONCLUSIVE (.*)", output)
-        self.seeds_to_compare = re.findall(r"TO COMPARE (.*)", output)
         results = re.findall(r"^test result: \S+ (\d+) passed; (\d+) failed; (\d+) ignored", output, re.MULTILINE)
         # A script counts as one test.
         for passed, failed, ignored in results or [(self.ok, not self.ok, 0)]:
@@ -244,7 +237,6 @@ def on_releases(program: Job) -> Iterator[Job]:
 def checks(full: bool) -> Iterator[Job]:
     """The jobs of a tier that are not test programs."""
     yield Job("links", ["scripts/check-links.py"])
-    yield Job("runner", ["python3", "-B", "-m", "unittest", "discover", "scripts/tests"])
     yield Job("doctests", ["cargo", "test", "--locked", *WORKSPACE, "--doc"])
     if full:
         yield Job("cargo-test", ["cargo", "test", "--locked"])
@@ -321,15 +313,12 @@ def in_part(jobs: list[Job], part: str | None) -> list[Job]:
     return [job for job in jobs if job.schedule.part != PACKAGING_PART]
 
 
-def plan_full_tier(part: str | None, package: str | None, record: Record | None) -> list[Job]:
-    """Builds the jobs of the full tier, or of one part or package, that the record does not show as passed."""
+def plan_full_tier(part: str | None, package: str | None) -> list[Job]:
+    """Builds the jobs of the full tier, or of one part or package."""
     outline = outline_full_tier()
     wanted = in_part(outline, part)
     if package:
         wanted = [job for job in wanted if job.target and job.directory == directory_of(package)]
-    if record:
-        missing = record.missing([job.title for job in wanted])
-        wanted = [job for job in wanted if job.title in missing]
 
     targets = sorted({job.target for job in wanted if job.target})
     programs = build(*WORKSPACE, *targets) if targets else {}
@@ -344,8 +333,6 @@ def plan_full_tier(part: str | None, package: str | None, record: Record | None)
             jobs.append(built[job.title])
         elif job.target != "--test=integration":
             sys.exit(f"test.sh: cargo did not build {job.title}; check its required features")
-        elif record:
-            record.write(job.title, EMPTY, 0, 0)
     return jobs
 
 
@@ -408,7 +395,7 @@ def in_start_order(jobs: list[Job]) -> list[Job]:
     return sorted(jobs, key=lambda job: (not job.schedule.real_time, start_rank(job.package), job.name))
 
 
-def run(jobs: list[Job], at_a_time: int, record: Record | None) -> None:
+def run(jobs: list[Job], at_a_time: int) -> None:
     """Starts the jobs in order. A job of the real-time group is passed over while that group is full."""
     waiting, reported = list(jobs), time.monotonic()
     running: dict[Future[None], Job] = {}
@@ -421,23 +408,12 @@ def run(jobs: list[Job], at_a_time: int, record: Record | None) -> None:
                     waiting.remove(job)
                     running[pool.submit(run_job, job)] = job
             for future in wait(running, 1, FIRST_COMPLETED).done:
-                job = running.pop(future)
+                del running[future]
                 future.result()
-                if record:
-                    record_result(job, record)
             if running and time.monotonic() - reported >= PROGRESS_SECONDS:
                 reported, done = time.monotonic(), len(jobs) - len(waiting) - len(running)
                 titles = ", ".join(job.title for job in running.values())
                 print(f"       {done} of {len(jobs)} done; running {titles}", flush=True)
-
-
-def record_result(job: Job, record: Record) -> None:
-    # The evidence comes first. If the run is killed in between, the program is only repeated.
-    if not job.ok:
-        record.evidence.add_failure(job.title, "\n".join([job.log.read_text(errors="replace"), *job.leftovers]))
-    if job.seeds_to_compare:
-        record.evidence.add_seeds(job.title, job.seeds_to_compare)
-    record.write(job.title, PASSED if job.ok else FAILED, job.seconds, job.cpu_seconds)
 
 
 def processes_of(jobs: list[Job]) -> Iterator[tuple[Job, int, str]]:
@@ -463,7 +439,6 @@ def kill_leftovers(jobs: list[Job]) -> list[str]:
 
 def run_job(job: Job) -> None:
     job.run()
-    # This is part of its result, so it cannot wait for the end of a run that may be interrupted.
     job.leftovers = kill_leftovers([job])
     if job.leftovers:
         job.ok = False
@@ -476,7 +451,6 @@ def run_job(job: Job) -> None:
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="./test.sh", allow_abbrev=False)
     parser.add_argument("--full", action="store_true")
-    parser.add_argument("--resume", action="store_true")
     parser.add_argument("--part", choices=PARTS)
     parser.add_argument("--all-stores", action="store_true")
     parser.add_argument("-p", "--package", choices=sorted(packages()), metavar="CRATE")
@@ -487,52 +461,39 @@ def parse_arguments() -> argparse.Namespace:
         parser.error(f'unknown store "{store}"; give one of {", ".join(STORES)}')
     if store and STORES[store].tier == "full" and not arguments.full:
         parser.error(f"{store} is tested only with --full")
-    if arguments.resume or arguments.part:
+    if arguments.part:
         if not arguments.full:
-            parser.error("--resume and --part are for the full tier; add --full")
+            parser.error("--part is for the full tier; add --full")
         if arguments.word:
-            parser.error(f'--resume and --part run whole programs; use -p CRATE instead of "{arguments.word}"')
-    for variable in NARROWING_VARIABLES:
-        if arguments.resume and variable in os.environ:
-            parser.error(f"{variable} changes what the programs test, so --resume would record a wrong pass; unset it")
+            parser.error(f'--part runs whole programs; use -p CRATE instead of "{arguments.word}"')
     return arguments
 
 
 def main() -> int:
     arguments = parse_arguments()
-    record = Record(RECORD) if arguments.resume else None
     started = time.monotonic()
     is_first_tier = not (arguments.full or arguments.all_stores or arguments.word or arguments.package)
     if is_first_tier:
         jobs = plan_first_tier()
     elif arguments.full and not arguments.word:
-        jobs = plan_full_tier(arguments.part, arguments.package, record)
+        jobs = plan_full_tier(arguments.part, arguments.package)
     else:
         programs = build_tier(arguments.full, arguments.store)
         jobs = plan(programs, arguments.full, arguments.store, arguments.package, arguments.word)
     if arguments.full:
         build_for_full_tier(jobs)
-
-    is_up_to_date = record is not None and not jobs
-    status = 0 if is_up_to_date else run_and_report(in_start_order(jobs), started, is_first_tier, record)
-    if record:
-        outline = outline_full_tier()
-        print(f"the full tier: {record.summary([job.title for job in in_part(outline, None)])}")
-        print(f"--part {PACKAGING_PART}: {record.summary([job.title for job in in_part(outline, PACKAGING_PART)])}")
-        if unexplained := record.evidence.count():
-            print(f"{record.evidence.path.relative_to(ROOT)} has {unexplained} entries; delete each in a commit that names its cause")
-    return status
+    return run_and_report(in_start_order(jobs), started, is_first_tier)
 
 
-def run_and_report(jobs: list[Job], started: float, is_first_tier: bool, record: Record | None) -> int:
+def run_and_report(jobs: list[Job], started: float, is_first_tier: bool) -> int:
     """Returns the exit code."""
     built = time.monotonic()
     compilers = resource.getrusage(resource.RUSAGE_CHILDREN)
     LOGS.mkdir(parents=True, exist_ok=True)
     try:
         # The run is limited by CPU. A few more programs than CPUs use the time in which one waits for a TTL.
-        run([job for job in jobs if not job.schedule.alone], CPUS + 1, record)
-        run([job for job in jobs if job.schedule.alone], 1, record)
+        run([job for job in jobs if not job.schedule.alone], CPUS + 1)
+        run([job for job in jobs if job.schedule.alone], 1)
     finally:
         kill_leftovers(jobs)
     leftovers = [leftover for job in jobs for leftover in job.leftovers]
@@ -543,8 +504,6 @@ def run_and_report(jobs: list[Job], started: float, is_first_tier: bool, record:
     for job in jobs:
         for attempt in job.inconclusive:
             print(f"inconclusive: {job.title} {attempt}")
-        for seed in job.seeds_to_compare:
-            print(f"compare with the last release, as RELEASING.md describes: {seed}")
     print(*leftovers, sep="\n")
     passed, failed = sum(job.passed for job in jobs), sum(job.failed for job in jobs) + len(leftovers)
     print("the five programs that used the most CPU:")

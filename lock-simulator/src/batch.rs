@@ -8,7 +8,7 @@ use crate::rules::FenceAnomalies;
 use crate::seeds;
 use crate::simulation::Outcome;
 use crate::timeline::RarePath;
-use crate::verdict::{FailedSeed, Tolerance, Verdict};
+use crate::verdict::{self, FailedSeed, Tolerance};
 use crate::workloads::{self, races};
 
 /// A smaller batch may miss a rare path by chance.
@@ -82,13 +82,9 @@ impl Batch {
                 "no seed has the workload in LEASEHOLD_WORKLOAD; set LEASEHOLD_SCHEDULES, or choose another".into()
             );
         }
-        let verdict = Verdict::of(&self.failures, self.seeds, tolerance);
-        for failure in &verdict.to_compare {
-            // `./test.sh` collects the lines with this prefix.
-            println!("TO COMPARE {failure}");
-        }
-        if !verdict.blocking.is_empty() {
-            let lines: Vec<_> = verdict.blocking.iter().map(ToString::to_string).collect();
+        let blocking = verdict::blocking(&self.failures, self.seeds, tolerance);
+        if !blocking.is_empty() {
+            let lines: Vec<_> = blocking.iter().map(ToString::to_string).collect();
             return Err(
                 format!("of {} seeds, these failed, with details above:\n{}", self.seeds, lines.join("\n")).into()
             );

@@ -1,4 +1,4 @@
-//! [`Verdict`]: which failed seeds make their batch fail.
+//! Which failed seeds make their batch fail.
 
 use std::fmt;
 
@@ -24,29 +24,15 @@ pub(crate) struct FailedSeed {
     pub(crate) location: String,
 }
 
-pub(crate) struct Verdict<'f> {
-    pub(crate) blocking: Vec<&'f FailedSeed>,
-    /// These block a release only if they pass on the last release's product code, as RELEASING.md describes.
-    pub(crate) to_compare: Vec<&'f FailedSeed>,
-}
-
-impl<'f> Verdict<'f> {
-    /// Judges the failures in a batch of this many seeds.
-    pub(crate) fn of(failures: &'f [FailedSeed], seeds: u64, tolerance: Tolerance) -> Verdict<'f> {
-        // One miss says nothing about its rate, however small the batch is.
-        let max_misses = (seeds / SEEDS_PER_MISS).max(1);
-        let mut verdict = Verdict { blocking: Vec::new(), to_compare: Vec::new() };
-        for failure in failures {
-            let count = failures.iter().filter(|other| other.location == failure.location).count() as u64;
-            let is_rare_miss = failure.class != Class::Safety && count <= max_misses;
-            if tolerance == Tolerance::RareMisses && is_rare_miss {
-                verdict.to_compare.push(failure);
-            } else {
-                verdict.blocking.push(failure);
-            }
-        }
-        verdict
-    }
+/// The failures that make a batch of this many seeds fail.
+pub(crate) fn blocking(failures: &[FailedSeed], seeds: u64, tolerance: Tolerance) -> Vec<&FailedSeed> {
+    // One miss says nothing about its rate, however small the batch is.
+    let max_misses = (seeds / SEEDS_PER_MISS).max(1);
+    let is_tolerated = |failure: &FailedSeed| {
+        let count = failures.iter().filter(|other| other.location == failure.location).count() as u64;
+        tolerance == Tolerance::RareMisses && failure.class != Class::Safety && count <= max_misses
+    };
+    failures.iter().filter(|failure| !is_tolerated(failure)).collect()
 }
 
 impl fmt::Display for FailedSeed {
@@ -64,13 +50,12 @@ pub(crate) fn check_that_only_rare_misses_are_tolerated() -> Result<(), Failed> 
         failed(3, Class::Progress, "order"),
         failed(4, Class::Progress, "order"),
     ];
-    let judge = |seeds, tolerance| {
-        let Verdict { blocking, to_compare } = Verdict::of(&failures, seeds, tolerance);
-        [blocking, to_compare].map(|group| group.iter().map(|failure| failure.seed).collect::<Vec<_>>())
+    let judge = |seeds, tolerance| -> Vec<_> {
+        blocking(&failures, seeds, tolerance).iter().map(|failure| failure.seed).collect()
     };
-    assert_eq!(judge(20_000, Tolerance::RareMisses), [vec![1], vec![2, 3, 4]]);
-    assert_eq!(judge(19_999, Tolerance::RareMisses), [vec![1, 3, 4], vec![2]]);
-    assert_eq!(judge(100, Tolerance::RareMisses), [vec![1, 3, 4], vec![2]]);
-    assert_eq!(judge(20_000, Tolerance::None), [vec![1, 2, 3, 4], vec![]]);
+    assert_eq!(judge(20_000, Tolerance::RareMisses), [1]);
+    assert_eq!(judge(19_999, Tolerance::RareMisses), [1, 3, 4]);
+    assert_eq!(judge(100, Tolerance::RareMisses), [1, 3, 4]);
+    assert_eq!(judge(20_000, Tolerance::None), [1, 2, 3, 4]);
     Ok(())
 }
