@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from .judge import may_be_accepted
 from .program import LAST_RELEASE, ROOT, SetupError
 
 LIST = "tests/comparison/differences.txt"
@@ -41,6 +42,8 @@ def read_differences() -> Differences:
             differences[Subject(release, scenario, key)] = Size(int(released), int(worst))
         except ValueError as error:
             raise SetupError(f"{LIST}:{number}: expected {FORMAT}, but found {line!r}") from error
+        if not may_be_accepted(key):
+            raise SetupError(f"{LIST}:{number}: {key} can never be accepted; delete this line and fix the fault")
     return differences
 
 

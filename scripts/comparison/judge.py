@@ -29,11 +29,11 @@ TOLERANCES = {
 SERVED = Tolerance(1.25, 1)
 # These are truthful ways of not being served, which `served` already covers.
 UNJUDGED = {"busy", "left", "told_of_outage"}
-NEVER_ACCEPTED = {"broke_exclusion", "hung", "panics"}
+NEVER_ACCEPTED = {"broke_exclusion", "extra_runs", "hung", "panics"}
 
 
 def may_be_accepted(key: str) -> bool:
-    return key.split(".")[1] not in NEVER_ACCEPTED
+    return key.rpartition(".")[2] not in NEVER_ACCEPTED
 
 
 def worst_of(key: str, values: list[int]) -> int:
