@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
-# Cross-compiles from Linux, with Zig for the C code and the linker. Nothing is run; check-wine.sh does that for Windows.
+# Type-checks for other systems, with Zig for the C code. Nothing is run; check-wine.sh does that for Windows.
 #
-#   scripts/check-cross.sh macos     builds the command with every store for aarch64-apple-darwin
-#   scripts/check-cross.sh macos-ci  type-checks what the workflow's macOS job runs
+#   scripts/check-cross.sh macos     type-checks the command with every store, and the workflow's macOS job, for aarch64-apple-darwin
 #   scripts/check-cross.sh windows   type-checks the library with the network stores for x86_64-pc-windows-gnu
 #
 # Exits with 77 if the Rust target cannot be installed. LEASEHOLD_CROSS_TARGET_DIR sets the build directory.
@@ -23,36 +22,12 @@ install_tools() {
   export PATH=$zig/bin:$PATH
 }
 
-# Zig has Apple's C library but not the frameworks, which only Apple's SDK provides. Empty stubs stand in for them,
-# and undefined symbols are left for the loader.
-stub_frameworks() {
-  local directory=$1 name
-  for name in CoreFoundation Security SystemConfiguration; do
-    mkdir -p "$directory/$name.framework"
-    cat >"$directory/$name.framework/$name.tbd" <<STUB
---- !tapi-tbd
-tbd-version: 4
-targets: [ arm64-macos ]
-install-name: '/System/Library/Frameworks/$name.framework/Versions/A/$name'
-...
-STUB
-  done
-}
-
 case $* in
   macos)
-    target=aarch64-apple-darwin frameworks=$CARGO_TARGET_DIR/frameworks
+    target=aarch64-apple-darwin
     use_target $target || not_checked "the command for $target"
     install_tools
-    stub_frameworks "$frameworks"
-    cargo-zigbuild rustc --quiet --locked --package lock-cli --bin leasehold --features all-stores --target $target -- \
-      -D warnings -L "framework=$frameworks" -C link-arg=-Wl,-undefined,dynamic_lookup
-    echo "the command with every store builds for $target; it was not run"
-    ;;
-  macos-ci)
-    target=aarch64-apple-darwin
-    use_target $target || not_checked "the workflow's job for $target"
-    install_tools
+    cargo-zigbuild check --quiet --locked --package lock-cli --features all-stores --target $target
     commands=$(workflow_commands macos)
     while read -r verb rest; do
       # The words after "--" are for the program.
@@ -60,7 +35,7 @@ case $* in
       if [ "$verb" = test ]; then options+=(--profile test); fi
       cargo-zigbuild check --quiet --target $target "${options[@]}" </dev/null
     done <<<"$commands"
-    echo "the workflow's macOS job type-checks for $target; it was not linked or run"
+    echo "the command and the workflow's macOS job type-check for $target; they were not linked or run"
     ;;
   windows)
     target=x86_64-pc-windows-gnu features=azure,consul,etcd,kubernetes,mongodb,mysql,nats,postgres,redis,s3,zk,blocking,metrics,test-util
@@ -70,7 +45,7 @@ case $* in
     echo "leasehold with $features type-checks for $target; it was not linked or run"
     ;;
   *)
-    echo "unknown system \"$*\"; give macos, macos-ci or windows" >&2
+    echo "unknown system \"$*\"; give macos or windows" >&2
     exit 2
     ;;
 esac

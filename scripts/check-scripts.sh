@@ -8,7 +8,6 @@ cd "$(dirname "$0")/.."
 exempt=(
   lock-zk/tests/zk/contender.py
   scripts/check-dependencies.sh
-  scripts/check-platforms.sh
   scripts/check-structure.py
   scripts/fresh-machine.sh
 )

@@ -7,9 +7,9 @@ cd "$(dirname "$0")/.."
 read -r version commit < <(grep '^[0-9]' tests/releases.txt | tail -n 1)
 # Must read the rustdoc JSON format of the toolchain in use.
 tool_version=0.52.0
-# lock-sql is internal, without a stable API.
+# lock-sql is internal, and lock-testkit serves only our tests. Neither has a stable API.
 crates=(leasehold lock-cas lock-conformance lock-consul lock-core lock-etcd lock-fence lock-kubernetes lock-mongodb
-  lock-mysql lock-nats lock-object-store lock-postgres lock-redis lock-simulator lock-sqlite lock-testkit lock-torture lock-zk)
+  lock-mysql lock-nats lock-object-store lock-postgres lock-redis lock-simulator lock-sqlite lock-torture lock-zk)
 
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/leasehold/tools
 tool=$tools/bin/cargo-semver-checks

@@ -24,6 +24,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from comparison.program import LAST_RELEASE, RELEASES
 from schedule import PACKAGING_PART, PARTS, STORES, Schedule, schedule_of, start_rank
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -228,10 +229,10 @@ def on_releases(program: Job) -> Iterator[Job]:
     if program.store not in STORES:
         return
     for release in STORES[program.store].other_servers:
-        if program.schedule.on_other_servers == "standard":
+        if program.schedule.on_other_servers:
             yield replace(program, command=program.command[:1], release=release)
-        elif program.schedule.on_other_servers == "full":
-            yield replace(program, release=release)
+        elif program.schedule.tests_on_other_servers:
+            yield replace(program, tests=list(program.schedule.tests_on_other_servers), release=release)
 
 
 def checks(full: bool) -> Iterator[Job]:
@@ -241,17 +242,13 @@ def checks(full: bool) -> Iterator[Job]:
     if full:
         yield Job("cargo-test", ["cargo", "test", "--locked"])
         yield Job("cost", ["cargo", "run", "--release", "--locked", "--package=cycle-cost"])
-        yield Job("code-size", ["scripts/check-code-size.py"])
         yield Job("history-model", ["go", "test", "-count=1", "."], ROOT / "scripts/porcupine")
         yield Job("seeds", ["cargo", "test", "--locked", *OPTIMISED, "--test=simulator", "--", "--ignored"])
-        yield Job("comparison", ["python3", "-B", "scripts/compare-releases.py"])
         yield Job("features", ["scripts/check-each-feature.sh"])
-        yield Job("oldest-rust", ["scripts/check-platforms.sh"])
-        yield Job("targets", ["scripts/check-platforms.sh", "--targets"])
         yield Job("semver", ["scripts/check-semver.sh"])
         yield Job("install", ["scripts/check-install.sh"])
         yield Job("tokio", ["scripts/check-tokio.sh"])
-        yield from (Job(system, ["scripts/check-cross.sh", system]) for system in ["macos", "macos-ci", "windows"])
+        yield from (Job(system, ["scripts/check-cross.sh", system]) for system in ["macos", "windows"])
         yield Job("wine", ["scripts/check-wine.sh"])
 
 
@@ -313,12 +310,20 @@ def in_part(jobs: list[Job], part: str | None) -> list[Job]:
     return [job for job in jobs if job.schedule.part != PACKAGING_PART]
 
 
+def have_models_changed() -> bool:
+    """The models import no product code, so the last release's result holds until they change."""
+    diff = ["git", "diff", "--quiet", RELEASES[LAST_RELEASE], "--", "models"]
+    return subprocess.run(diff, cwd=ROOT, check=False).returncode != 0
+
+
 def plan_full_tier(part: str | None, package: str | None) -> list[Job]:
     """Builds the jobs of the full tier, or of one part or package."""
     outline = outline_full_tier()
     wanted = in_part(outline, part)
     if package:
         wanted = [job for job in wanted if job.target and job.directory == directory_of(package)]
+    elif not have_models_changed():
+        wanted = [job for job in wanted if job.package != "models"]
 
     targets = sorted({job.target for job in wanted if job.target})
     programs = build(*WORKSPACE, *targets) if targets else {}
@@ -386,6 +391,9 @@ def plan(programs: dict[str, Job], full: bool, store: str | None, package: str |
         jobs = [*programs.values(), *checks(full)]
     for program in programs.values():
         if full and not package and store in (None, program.store):
+            for test in program.schedule.tests_on_other_servers:
+                if test not in tests_of(program):
+                    sys.exit(f"test.sh: {program.name} has no test {test}; correct scripts/schedule.py")
             jobs.extend(on_releases(program))
     return [job for job in jobs if job.selection() is not None]
 

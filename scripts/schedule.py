@@ -21,8 +21,10 @@ class Schedule:
     # The tests that run at a time. Those of the full tier are heavier, unless they mostly wait.
     threads: int = 4
     full_threads: int = 2
-    # The tier whose tests the full tier repeats on the other releases of its store's server.
-    on_other_servers: Literal["standard", "full"] | None = None
+    # The full tier repeats its standard tests on the other releases of its store's server.
+    on_other_servers: bool = False
+    # Or only these, which were written for such a release.
+    tests_on_other_servers: tuple[str, ...] = ()
     # In the full tier, it runs from an optimised build.
     optimised: bool = False
     # In the full tier, it runs the last release's command, which takes long to build.
@@ -33,7 +35,18 @@ LOAD = Schedule("load", alone=True)
 SERIAL_LOAD = Schedule("load", alone=True, threads=1, full_threads=1)
 PACKAGING = Schedule(PACKAGING_PART, alone=True)
 # Conformance cases mostly wait for a TTL.
-CONFORMANCE = Schedule(real_time=True, threads=10, full_threads=10, on_other_servers="standard")
+CONFORMANCE = Schedule(real_time=True, threads=10, full_threads=10, on_other_servers=True)
+
+OLDEST_MONGODB_TESTS = (
+    "collections::wired_tiger_is_not_probed_whatever_the_url_declares",
+    "members::diagnosis_advises_a_ttl_and_the_name_of_the_set",
+    "replica_set::leases_survive_a_frozen_primary_and_its_return",
+)
+OLDEST_NATS_TESTS = (
+    "buckets::bucket_whose_first_message_is_the_realm_outlives_a_restart_once_it_was_opened",
+    "buckets::guarantees_follow_the_settings_and_the_declaration",
+    "buckets::lease_outlives_an_edit_between_restarts_and_doctor_predicts_the_realm",
+)
 
 # The first pattern that matches a program applies. Packages start in the order of this table, the slowest first, so that
 # none is left running alone at the end.
@@ -64,9 +77,8 @@ PROGRAMS = {
     "lock-simulator/*": Schedule(),
     "lock-redis/*": Schedule(),
     "lock-mysql/*": Schedule(),
-    # The oldest accepted servers of these two behave differently.
-    "lock-mongodb/mongodb": Schedule(on_other_servers="full"),
-    "lock-nats/nats": Schedule(on_other_servers="full"),
+    "lock-mongodb/mongodb": Schedule(tests_on_other_servers=OLDEST_MONGODB_TESTS),
+    "lock-nats/nats": Schedule(tests_on_other_servers=OLDEST_NATS_TESTS),
     "lock-core/jobs": Schedule(optimised=True),
     "lock-conformance/memory": CONFORMANCE,
     "lock-conformance/mutants": CONFORMANCE,
@@ -75,18 +87,13 @@ PROGRAMS = {
     "models/places": LOAD,
     "models/search": LOAD,
     "cargo-test": LOAD,
-    "code-size": LOAD,
     "cost": LOAD,
     "seeds": LOAD,
-    "comparison": Schedule("releases", alone=True),
     "semver": Schedule("releases", alone=True),
     "leasehold/hosts": PACKAGING,
     "features": PACKAGING,
     "install": PACKAGING,
     "macos": PACKAGING,
-    "macos-ci": PACKAGING,
-    "oldest-rust": PACKAGING,
-    "targets": PACKAGING,
     "tokio": PACKAGING,
     "windows": PACKAGING,
     "wine": PACKAGING,

@@ -19,6 +19,6 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: rustup update stable && rustup default stable
+      - uses: ./.github/actions/rust
       - run: cargo install --locked cargo-deny --version '~0.22'
       - run: cargo deny check advisories

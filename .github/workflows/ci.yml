@@ -31,7 +31,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: rustup update stable && rustup default stable
+      - uses: ./.github/actions/rust
       - uses: Swatinem/rust-cache@v2
         with:
           # Consul, the other servers, old toolchains and the released commands.
@@ -46,7 +46,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: rustup update stable && rustup default stable
+      - uses: ./.github/actions/rust
       - uses: Swatinem/rust-cache@v2
       - run: cargo test --locked -p lock-core -p lock-sqlite --lib --test integration --test conformance
       - run: cargo check --locked --examples --features blocking,http,metrics,postgres,sqlite,sqlx-pool,test-util
@@ -59,7 +59,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: rustup update stable && rustup default stable
+      - uses: ./.github/actions/rust
       - uses: Swatinem/rust-cache@v2
       - run: cargo test --locked -p lock-core -p lock-sqlite --lib --test integration --test conformance
       - run: cargo check --locked --examples --features blocking,http,metrics,postgres,sqlite,sqlx-pool,test-util

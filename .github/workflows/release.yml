@@ -26,7 +26,8 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version-file: .python-version
-      - run: rustup update stable && rustup default stable && rustup target add "$TARGET"
+      - uses: ./.github/actions/rust
+      - run: rustup target add "$TARGET"
       - run: scripts/build-archive.py --output . --target "$TARGET"
         env:
           TARGET_CC: musl-gcc
