@@ -1,23 +1,23 @@
 #!/usr/bin/env bash
-# Benchmarks every store beside its bare client and other locks, and generates docs/reference/performance.md
-# and docs/internals/benchmarks.md.
+# Benchmarks every store beside its bare client and other locks, and generates docs/reference/performance.md.
+# After a change to a hot path, run it for that store with a baseline. Publish changed figures from an idle machine.
 #
 #   scripts/compare.sh                      all rates; about 30 minutes, or more with a baseline
 #   scripts/compare.sh --idle               the calls of idle processes instead; about 10 minutes
 #   scripts/compare.sh --features           every feature on six stores instead; about 8 minutes, or 12 with a baseline
 #   scripts/compare.sh --minutes 90         allow more than 60; what has not started by the limit is left out
-#   scripts/compare.sh --page               only regenerate the pages from the figures in docs/performance
+#   scripts/compare.sh --page               only regenerate the page from the figures in docs/performance
 #   scripts/compare.sh --store redis,etcd   only these stores
 #   scripts/compare.sh --only serial,fleet  only these workloads, of serial, names, fleet, command, overload, held and crash
 #   scripts/compare.sh --alone              only leasehold and its baseline
 #   scripts/compare.sh --trial              one short turn with little warm-up, to check that everything works
 #
-# The published pages come from whole runs, so the last four write to target/performance instead.
+# The published page comes from whole runs, so the last four, and a run with a baseline, write to target/performance instead.
 #
 # `cargo bench -p store-benches --all-features --no-run` prints the path of a benchmark executable.
 # Its command is the nearest file called `leasehold` in the directories above it.
 #   LEASEHOLD_BENCH_BASELINE  an earlier build's executable, measured as one more client.
-#                             Only --features shows it on the pages, and keeps its figures for later runs.
+#                             The summary lists the workloads that have become slower.
 #   LEASEHOLD_BENCH_PROGRAM   the executable to run; nothing is then installed or built
 #   LEASEHOLD_BENCH_PEERS     the directory of the built peers, if not target/peers
 #   TMPDIR                    where the servers keep their data, by default /var/tmp; it should be on a disk
@@ -31,6 +31,7 @@ done
 cd "$(dirname "$0")/.."
 
 out=docs
+[ -z "${LEASEHOLD_BENCH_BASELINE:-}" ] || out=target/performance
 measures=1
 figures=figures.json
 options=()
@@ -45,7 +46,7 @@ for option in "$@"; do
   esac
   options+=("$option")
 done
-mkdir -p "$out/performance" "$out/reference" "$out/internals"
+mkdir -p "$out/performance" "$out/reference"
 data=$PWD/$out/performance/$figures
 
 status=0

@@ -1,6 +1,6 @@
 //! Benchmarks of every store beside its bare client and other lock libraries.
 //!
-//! `scripts/compare.sh` runs this and generates `docs/reference/performance.md` and `docs/internals/benchmarks.md`,
+//! `scripts/compare.sh` runs this and generates `docs/reference/performance.md`,
 //! which describes the method. Every client runs in worker processes, with the protocol of `benches/peers/README.md`.
 //! No figure is asserted.
 //!

@@ -1,17 +1,14 @@
-"""Generates the performance and benchmark pages and the chart, and prints a summary.
+"""Generates the performance page and its chart, and prints a summary.
 
 usage: page.py DIRECTORY
 
-DIRECTORY has the layout of docs, with figures.json and idle.json in its subdirectory performance. The pages have
-their sections on features if features.json is there too, and show features-baseline.json beside it.
+DIRECTORY has the layout of docs, with figures.json, features.json and idle.json in its subdirectory performance.
 """
 
-import datetime
 import json
-import statistics
 import string
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +17,6 @@ import features
 import summary
 from figures import (
     FEW_ROUNDS,
-    MAX_WAIT,
     MISSING,
     SIZES,
     Row,
@@ -39,13 +35,12 @@ from figures import (
 )
 
 PUBLISHED = Path(__file__).resolve().parents[2] / "docs"
-PAGES = {"page.md.in": "reference/performance.md", "benchmarks.md.in": "internals/benchmarks.md"}
-FEATURE_SECTIONS = {"features": "page-features.md.in", "feature_details": "benchmarks-features.md.in"}
+TEMPLATE = Path(__file__).with_name("page.md.in")
+PAGE = "reference/performance.md"
 FORMAT = 2
 CYCLES = {"1 task": "serial", "64 tasks on 64 names": "names"}
 # Ends the name of a store that the idle workload runs with `poll_interval=1s`.
 SLOW_POLLS = "-1s"
-NOT_MEASURED = "This run did not measure it."
 # The library whose version a client reports, if that is not the client's title. `None` if it reports no library's.
 LIBRARIES = {
     "bare-consul": None,
@@ -69,43 +64,47 @@ LIBRARIES = {
 }
 
 
-def by_client(rows: list[Row]) -> Iterable[tuple[list[str], list[Row]]]:
-    """Each client's rows with the first two cells of its line; a store is named only on its first line."""
-    for store, of_store in grouped(rows, "store_title").items():
-        for index, (client, own) in enumerate(grouped(of_store, "client_title").items()):
-            yield [store if index == 0 else "", "**leasehold**" if client == "leasehold" else client], own
+def workloads(own: list[Row]) -> tuple[list[Row | None], list[Row | None]]:
+    """A client's rows for each size of a fleet, and for each workload without contention."""
+    return [find(own, processes=size) for size in SIZES], [find(own, part=part) for part in CYCLES.values()]
 
 
-def best_fair_peer(rows: list[Row]) -> Row | None:
-    """The fastest other client in a store's smallest fleet, of those that starved no process."""
-    fair = []
-    for row in select(rows, processes=SIZES[0]):
-        if values(row, "speedup") and max(values(row, "longest")) <= MAX_WAIT:
-            fair.append(row)
-    return min(fair, key=lambda row: statistics.median(values(row, "speedup")), default=None)
-
-
-def peer_cells(rows: list[Row]) -> list[str]:
-    peer = best_fair_peer(rows)
-    if peer is None:
-        return [MISSING, MISSING]
-    fleets = [find(rows, client=peer["client"], processes=size) for size in SIZES]
-    return [peer["client_title"], joined([with_range(row, "speedup", hundredths) for row in fleets])]
+def longest_waits(fleets: list[Row | None]) -> str:
+    return joined([longest_wait(row) for row in fleets])
 
 
 def rate_table(rows: list[Row]) -> str:
-    """leasehold's own rates, in fleets and without contention, and its ratio to the best fair peer."""
+    """leasehold's own rates."""
     lines = []
     for title, own in grouped(select(rows, client="leasehold"), "store_title").items():
-        store = own[0]["store"]
-        # The proxy is calibrated once for each store, before its first workload.
-        round_trip = own[0].get("round_trip_ms")
-        delay = tenths(round_trip) if round_trip else MISSING
-        fleets = [median(find(own, processes=size), "rate", count) for size in SIZES]
-        cycles = [median(find(own, part=part), "rate", count) for part in CYCLES.values()]
-        lines.append([title, delay, *fleets, *peer_cells(select(rows, store=store)), *cycles])
-    sizes = [f"{size} processes" for size in SIZES]
-    return table(["Store", "Round trip, ms", *sizes, "Best fair peer", "Ratio, 16 / 64", *CYCLES], lines)
+        fleets, cycles = workloads(own)
+        fleet_rates = [median(row, "rate", count) for row in fleets]
+        lines.append([title, *fleet_rates, longest_waits(fleets), *(median(row, "rate", count) for row in cycles)])
+    return table(["Store", *(f"{size} processes" for size in SIZES), "Longest wait", *CYCLES], lines)
+
+
+def peer_table(rows: list[Row]) -> str:
+    """leasehold's ratio to each other client."""
+    lines = []
+    for store, of_store in grouped(rows, "store_title").items():
+        for client, own in grouped(of_store, "client_title").items():
+            if client == "leasehold":
+                continue
+            fleets, cycles = workloads(own)
+            fleet_ratios = [with_range(row, "speedup", hundredths) for row in fleets]
+            cycle_ratios = [with_range(row, "speedup", hundredths) for row in cycles]
+            lines.append([store, client, *fleet_ratios, longest_waits(fleets), *cycle_ratios])
+    return table(["Store", "Other lock", *(f"{size} processes" for size in SIZES), "Its longest wait", *CYCLES], lines)
+
+
+def fleet_notes(fleets: list[Row]) -> str:
+    text = ""
+    if any("†" in longest_wait(row) for row in fleets):
+        text += f"\n† No turn had {FEW_ROUNDS} rounds, so the wait may be understated.\n"
+    if lost := [row for row in fleets if any(values(row, "lost"))]:
+        where = "; ".join(f"{row['store_title']} with {row['processes']} processes" for row in lost)
+        text += f"\n**Some second locks were lost, or their release failed:** {where}.\n"
+    return text
 
 
 def host_variation(run: dict[str, Any]) -> str:
@@ -134,78 +133,11 @@ def idle_table(rows: list[Row]) -> str:
     return table(["Store", "Open handle", "Holder", "Observer", "One standby", "Each of 20 standbys"], lines)
 
 
-def fleet_table(rows: list[Row]) -> str:
-    columns: dict[str, Callable[[Row], str]] = {
-        "Grants per second": lambda row: with_range(row, "rate", count),
-        "Ratio": lambda row: with_range(row, "speedup", hundredths),
-        "Calls per grant": lambda row: median(row, "calls", tenths),
-        "Server CPU per grant, ms": lambda row: with_range(row, "server_cpu_ms", tenths),
-        "Longest wait": longest_wait,
-    }
-
-    def cell(show: Callable[[Row], str], own: list[Row]) -> str:
-        return joined([show(row) for size in SIZES for row in select(own, processes=size)])
-
-    lines = (names + [cell(show, own) for show in columns.values()] for names, own in by_client(rows))
-    text = table(["Store", "Client", *columns], lines)
-    if "†" in text:
-        text += f"\n\n† No turn had {FEW_ROUNDS} rounds, so the wait may be understated."
-    if lost := [row for row in rows if any(values(row, "lost"))]:
-        where = "; ".join(f"{row['store_title']} with {row['processes']} processes" for row in lost)
-        text += f"\n\n**Some second locks were lost, or their release failed:** {where}."
-    return text
-
-
-def cycle_table(rows: list[Row]) -> str:
-    lines = []
-    for names, own in by_client(rows):
-        measured = [row for part in CYCLES.values() for row in select(own, part=part)]
-        rates = joined([with_range(row, "rate", count) for row in measured])
-        ratios = joined([with_range(row, "speedup", hundredths) for row in measured])
-        lines.append([*names, rates, ratios])
-    return table(["Store", "Client", "Cycles per second", "Ratio"], lines)
-
-
-def command_table(rows: list[Row]) -> str:
-    lines = (
-        [
-            row["store_title"],
-            median(row, "round_trips", count),
-            median(row, "connections", count),
-            with_range(row, "ms", count),
-        ]
-        for row in rows
-    )
-    return table(["Store", "Round trips", "Connections opened", "Time, ms"], lines) if rows else NOT_MEASURED
-
-
-def overload_table(rows: list[Row]) -> str:
-    columns = {
-        "4 callers, grants/s": ("patient_rate", count),
-        "200 callers, calls/s": ("offered", count),
-        "200 callers, grants/s": ("rate", count),
-        "Rate kept": ("kept", hundredths),
-        "Longest pause, ms": ("pause_ms", count),
-        "Fewest turns": ("fewest_turns", count),
-        "Most turns": ("most_turns", count),
-    }
-    lines = ([row["store_title"], *(with_range(row, *column) for column in columns.values())] for row in rows)
-    return table(["Store", *columns], lines) if rows else NOT_MEASURED
-
-
 def turns(rows: list[Row]) -> str:
     """How many turns these rows have, and how long they are."""
     text = span([len(row["turns"]) for row in rows if "turns" in row], count, "turns")
     seconds = [seconds for row in rows for seconds in values(row, "seconds")]
     return f"{text} of {span(seconds, tenths, 's')}" if seconds else text
-
-
-def cost_table(rows: list[Row]) -> str:
-    lines = (
-        [store, median(find(own, part="held"), "bytes", count), with_range(find(own, part="crash"), "ttls", hundredths)]
-        for store, own in grouped(rows, "store_title").items()
-    )
-    return table(["Store", "Bytes per held lock", "Takeover, in TTLs"], lines)
 
 
 def warnings(run: dict[str, Any]) -> str:
@@ -255,31 +187,21 @@ def machine(run: dict[str, Any]) -> str:
     return f"{run['cores']} cores ({run['cpu']})"
 
 
-def date(run: dict[str, Any]) -> str:
-    return str(datetime.datetime.fromtimestamp(run["started"], datetime.UTC).date())
-
-
 def speed_fields(run: dict[str, Any], rows: list[Row]) -> dict[str, str]:
     fleets = select(rows, part="fleet")
     cycles = [row for row in rows if row.get("part") in CYCLES.values()]
-    counters = {row["counter"]: row["store_title"] for row in reversed(fleets) if row["counter"]}
     return {
         "warnings": warnings(run),
         "commit": run.get("commit") or "unknown",
-        "date": date(run),
         "machine": machine(run),
         "file_system": run["file_system"] or "an unknown file system",
         "host_variation": host_variation(run),
         "rates": rate_table(rows),
-        "fleets": fleet_table(fleets),
+        "peers": peer_table(rows),
+        "fleet_notes": fleet_notes(fleets),
         "fleet_turns": turns(fleets),
-        "delay": span([row["round_trip_ms"] for row in rows if row.get("round_trip_ms")], hundredths, "ms"),
-        "cycles": cycle_table(cycles),
         "cycle_turns": turns(cycles),
-        "command": command_table(select(rows, part="command")),
-        "overload": overload_table(select(rows, part="overload")),
-        "costs": cost_table([row for row in rows if row.get("part") in ("held", "crash")]),
-        "counters": "; ".join(f"{store}: {counter}" for counter, store in reversed(counters.items())) or MISSING,
+        "delay": span([row["round_trip_ms"] for row in rows if row.get("round_trip_ms")], hundredths, "ms"),
         "servers": server_versions(rows),
         "libraries": library_versions(rows),
         "failures": failures(rows),
@@ -292,43 +214,16 @@ def idle_fields(run: dict[str, Any], rows: list[Row]) -> dict[str, str]:
         "idle_warnings": "" if is_valid else "**These counts are from a trial, or an interrupted run.**\n\n",
         "idle": (idle_table(rows) + "\n" + failures(rows)).rstrip(),
         "idle_commit": run["commit"] or "unknown",
-        "idle_build": "debug" if run["debug"] else "release",
-        "idle_machine": machine(run),
-        "idle_load": span([load for row in rows for load in values(row, "load")], tenths, "").rstrip(),
     }
 
 
-def fill(source: str, fields: dict[str, str]) -> str:
-    return string.Template(Path(__file__).with_name(source).read_text(encoding="utf-8")).substitute(fields)
-
-
-def feature_sections(directory: Path) -> tuple[dict[str, str], list[Row]]:
-    """Each page's section on features, and the rows behind them. All are empty if the features were not measured."""
-    if not figures_file(directory, "features.json").exists():
-        return dict.fromkeys(FEATURE_SECTIONS, ""), []
-    run, all_rows = read_run(directory, "features.json")
-    notices = warnings(run)
-    baseline = "No baseline was recorded."
-    if figures_file(directory, "features-baseline.json").exists():
-        baseline_run, baseline_rows = read_run(directory, "features-baseline.json")
-        version = next((row["version"] for row in baseline_rows if row.get("version")), "unknown")
-        when = "in the same run" if baseline_run["started"] == run["started"] else f"on {date(baseline_run)}"
-        baseline = f"The baseline is version {version}, measured {when}."
-        notices = notices or warnings(baseline_run)
-        all_rows += [row for row in baseline_rows if find(all_rows, store=row["store"])]
-    rows = select(all_rows, part="features")
-    fields = {
-        "warnings": notices,
-        "commit": run.get("commit") or "unknown",
-        "date": date(run),
-        "machine": machine(run),
-        "baseline": baseline,
-        "overview": features.overview(rows),
-        "free": features.free_table(rows),
-        "shared": features.shared_table(rows),
-        "failures": failures(all_rows),
+def feature_fields(run: dict[str, Any], rows: list[Row]) -> dict[str, str]:
+    return {
+        "feature_warnings": warnings(run),
+        "features": (features.overview(select(rows, part="features")) + "\n" + failures(rows)).rstrip(),
+        "feature_commit": run.get("commit") or "unknown",
+        "feature_machine": machine(run),
     }
-    return {name: fill(source, fields) for name, source in FEATURE_SECTIONS.items()}, rows
 
 
 def figures_file(directory: Path, name: str) -> Path:
@@ -350,15 +245,14 @@ def main() -> None:
     run, all_rows = read_run(directory, "figures.json")
     baseline = select(all_rows, client="baseline")
     rows = [row for row in all_rows if row not in baseline]
-    sections, feature_rows = feature_sections(directory)
-    fields = speed_fields(run, rows) | idle_fields(*read_run(directory, "idle.json")) | sections
-    for source, page in PAGES.items():
-        (directory / page).write_text(fill(source, fields), encoding="utf-8")
+    fields = speed_fields(run, rows)
+    fields |= feature_fields(*read_run(directory, "features.json"))
+    fields |= idle_fields(*read_run(directory, "idle.json"))
+    page = string.Template(TEMPLATE.read_text(encoding="utf-8")).substitute(fields)
+    (directory / PAGE).write_text(page, encoding="utf-8")
     (directory / "performance/fleets.svg").write_text(chart.render(select(rows, part="fleet")), encoding="utf-8")
     print(f"\n{summary.render(rows, baseline)}")
-    if feature_rows:
-        print("\nAims of the features:", *features.aims(feature_rows), sep="\n")
-    print(f"\nwrote {' and '.join(PAGES.values())} in {directory}")
+    print(f"\nwrote {directory / PAGE}")
 
 
 if __name__ == "__main__":
