@@ -2,7 +2,7 @@
 # Installs the servers and tools of the standard tier. With --full, also those of the full tier. With --build, only
 # those that compile every crate. With --cloud, only those of the Kubernetes and S3 stores. With --consul, only Consul.
 # With --nats or --mongodb, only those of that store. With --first, only those of plain `./test.sh`.
-# With --wine, only those of check-wine.sh. Rust, Python, Go and the JDK must be there already.
+# With --wine, only those of check-wine.sh. Rust, Python, Go, the JDK and Maven must be there already.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -71,7 +71,6 @@ needed_by_full=(
   chromedriver:chromium-driver
   systemd-analyze:systemd
   valgrind:valgrind
-  mvn:maven
   sqlite3:sqlite3
   cron:cron
   git:git
@@ -146,10 +145,11 @@ build_consul() {
   rm -rf "$build"
 }
 
-# Debian's Python, Go and JDK are too old.
+# Debian's Python, Go, JDK and Maven are too old.
 python3 -c 'import sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null || fail "the scripts need Python 3.15; install it as python3"
 case $* in --consul | --nats | --full) is_present go || fail "Go is missing; install Go 1.27" ;; esac
 case $* in --full) is_present javac || fail "javac is missing; install JDK 25" ;; esac
+case $* in --full) is_present mvn || fail "Maven is missing; install Maven 3.10" ;; esac
 install_packages
 case $* in --consul | --full) build_consul ;; esac
 case $* in --full | --cloud | --mongodb | --nats) scripts/install-current-servers.sh "$1" ;; esac

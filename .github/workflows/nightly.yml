@@ -33,6 +33,12 @@ jobs:
         with:
           distribution: temurin
           java-version: 25
+      - name: Install Maven 3.10 with the runner's older one
+        working-directory: ${{ runner.temp }}
+        run: |
+          mvn --quiet --batch-mode dependency:copy -Dartifact=org.apache.maven:apache-maven:3.10.3:tar.gz:bin -DoutputDirectory=.
+          tar --extract --file apache-maven-3.10.3-bin.tar.gz
+          echo "$PWD/apache-maven-3.10.3/bin" >>"$GITHUB_PATH"
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

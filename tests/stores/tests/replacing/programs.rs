@@ -25,7 +25,10 @@ pub(crate) fn java(kind: &str) -> Command {
 fn build_java() -> String {
     let list = format!("{TARGET}/jars");
     let output = format!("-Dmdep.outputFile={list}");
-    build("java", Command::new("mvn").args(["--quiet", "--batch-mode", "dependency:build-classpath", &output]));
+    build(
+        "java",
+        Command::new("mvn").args(["--quiet", "--batch-mode", "validate", "dependency:build-classpath", &output]),
+    );
     let jars = std::fs::read_to_string(list).unwrap();
     build("java", Command::new("javac").args(["--release", "25", "-cp", &jars, "-d", TARGET, "Client.java"]));
     format!("{TARGET}:{jars}")
