@@ -1,7 +1,7 @@
 //! The value of a leader's record: the candidate's record, and after a move to another lease also its epoch.
 //!
 //! The epoch is the revision at which the record was first written. A move changes the key's revision, so it appends
-//! the epoch on a second line. 0.1.9 writes and reads it there too.
+//! the epoch on a second line. That position is part of the stored format.
 
 use super::keys::LockKey;
 

@@ -1,6 +1,6 @@
 //! Keys, values, scripts, and the parsing of replies. Nothing here does I/O.
 //!
-//! The layout has no stored version number, so every change must be one that 0.1.9 can ignore.
+//! The layout has no stored version number, so every change must be one that the previous release can ignore.
 
 pub(crate) mod keys;
 pub(crate) mod queue;

@@ -146,10 +146,6 @@ async fn a_mark_and_the_queue_never_wait_for_each_other() {
         expect_held(&store, &writer).await;
         dir.write(PROLONG);
         assert_eq!(dir.number("select count(*) from mark"), i64::from(!is_queued));
-        if is_queued {
-            // A queued writer of 0.1.9 leaves a mark too.
-            dir.write(&format!("insert into mark values ('x', 0, x'{:032x}', 1 << 62)", writer.holder().as_u128()));
-        }
         expect_held(&store, &reader("x")).await;
         release(&store, &sharer).await;
         acquire(&store, if is_queued { &early } else { &writer }).await;

@@ -1,7 +1,7 @@
 //! Recognises a lease table that was emptied by hand, whose tokens the floor does not cover.
 //!
 //! A table is also empty when it is new or fully pruned, so tokens jump only on evidence that it had other rows. The
-//! evidence must not outlive a pruning. That overwrites `pruned_to`, also in 0.1.9, so this column carries the mark:
+//! evidence must not outlive a pruning. Every pruning overwrites `pruned_to`, so this column carries the mark:
 //!
 //! | `pruned_to` | meaning |
 //! |---|---|

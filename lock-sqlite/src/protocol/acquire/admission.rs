@@ -53,10 +53,7 @@ pub(crate) fn evaluate(tx: &mut Transaction<'_>, key: &Key, row: Option<&Row>, c
     };
     let has_entries = (queues || by.is_none()) && queue::has_entries(tx, key)?;
     let mark = row.and_then(|row| row.mark);
-    // A queued writer of 0.1.9 leaves a mark too. That one must not block the readers for which the writer waits.
-    if let Some(mark) = mark.filter(|mark| by.is_none() && mark.holder != holder && !share.is_exclusive())
-        && !(has_entries && queue::find(tx, key, mark.holder)?.is_some())
-    {
+    if let Some(mark) = mark.filter(|mark| by.is_none() && mark.holder != holder && !share.is_exclusive()) {
         by = Some(mark.held_by(tx.now()));
     }
     let entry = if has_entries { queue::find(tx, key, holder)? } else { None };
