@@ -2,7 +2,7 @@
 //! command lines.
 //!
 //! These files are frozen. If one stops compiling, the library has broken a user's program. Edit it only together with
-//! the step in `CHANGELOG.md` that tells users to make the same edit. `examples/wrapping_store.rs` has had its step.
+//! the step in `CHANGELOG.md` that tells users to make the same edit.
 //!
 //! Nothing here is called, so the compiler checks it without generating code.
 

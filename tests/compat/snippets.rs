@@ -80,17 +80,17 @@ mod guides_configuration_3 {
 mod guides_errors_1 {
     use leasehold::Locks;
 
-    async fn pay() -> std::io::Result<()> { /* calls the payment provider */ Ok(()) }
+    async fn pay() -> std::io::Result<u64> { /* calls the payment provider */ Ok(7) }
 
-    async fn pay_invoice(locks: &Locks) -> std::io::Result<()> {
-        match locks.lock("invoice/42").run_to_completion(|_guard| pay()).await {
-            Ok(paid) => paid,
-            Err(error) if error.work_finished() => {
-                // Do not pay again. Ask the provider whether the payment succeeded, and whether it was made twice.
-                Err(std::io::Error::other(format!("the payment needs a review: {error}")))
+    async fn pay_invoice(locks: &Locks) -> std::io::Result<u64> {
+        let paid = locks.lock("invoice/42").run_to_completion(|_guard| pay()).await;
+        paid.or_else(|error| {
+            if error.work_finished() {
+                // Do not pay again. Book the receipt, and ask the provider whether the payment was made twice.
+                eprintln!("the payment needs a review: {error}");
             }
-            Err(error) => Err(error.into()),
-        }
+            error.into_output()
+        })?
     }
 }
 
@@ -130,6 +130,20 @@ mod guides_fencing_2 {
 }
 
 mod guides_fencing_3 {
+    use sqlx::PgPool;
+
+    async fn pay_invoice(etcd_url: &str, pool: &PgPool) -> Result<(), Box<dyn std::error::Error>> {
+        let locks = leasehold::connect(etcd_url).for_correctness().await?;
+        let guard = locks.lock("invoice/42").acquire().await?;
+        let mut transaction = pool.begin().await?;
+        leasehold::postgres::enter_fence(&mut transaction, &guard).await?; // fails if a later holder has entered
+        sqlx::query("update invoice set payments = payments + 1 where id = 42").execute(&mut *transaction).await?;
+        transaction.commit().await?;
+        Ok(guard.release().await?)
+    }
+}
+
+mod guides_fencing_4 {
     use leasehold::locking::FencedGuard;
     use sqlx::{Connection, PgConnection};
 
@@ -145,7 +159,7 @@ mod guides_fencing_3 {
     }
 }
 
-mod guides_fencing_4 {
+mod guides_fencing_5 {
     use leasehold::{locking::FencedGuard, postgres::FenceCondition};
     use sqlx::{PgPool, Postgres, Transaction};
 
@@ -168,10 +182,10 @@ mod guides_fencing_4 {
 
 mod guides_leader_election_1 {
     async fn serve(locks: &leasehold::Locks) -> leasehold::Result<()> {
-        locks.election("scheduler").lead("10.0.0.7:8080", |_leader| schedule()).await
+        locks.election("scheduler").repeat("10.0.0.7:8080", |_leader| schedule()).await
     }
 
-    async fn schedule() {
+    async fn schedule() -> std::io::Result<()> {
         std::future::pending().await // your work
     }
 }
@@ -185,7 +199,7 @@ mod guides_leader_election_2 {
     async fn serve(locks: &Locks, service: impl Future<Output = io::Result<()>>) -> io::Result<()> {
         let election = locks.election("scheduler");
         tokio::select! {
-            ended = election.lead("10.0.0.7:8080", |_leader| schedule()) => Ok(ended?),
+            ended = election.repeat("10.0.0.7:8080", |_leader| schedule()) => Ok(ended?),
             ended = follow(locks) => ended,
             ended = service => ended,
         }
@@ -202,7 +216,7 @@ mod guides_leader_election_2 {
         }
     }
 
-    async fn schedule() {
+    async fn schedule() -> io::Result<()> {
         std::future::pending().await // your work, which runs while this process leads
     }
 }
@@ -238,11 +252,12 @@ mod guides_leader_election_4 {
     use tokio::signal;
     use tokio::time::timeout;
 
-    async fn schedule(locks: Locks) {
+    async fn schedule(locks: Locks) -> std::io::Result<()> {
         while !locks.is_shutting_down() {
             // One step of the work goes here, followed by a pause that a shutdown ends.
             let _ = timeout(Duration::from_secs(60), locks.shutting_down()).await;
         }
+        Ok(())
     }
 
     async fn serve(locks: Locks) -> Result<(), Box<dyn std::error::Error>> {
@@ -251,17 +266,14 @@ mod guides_leader_election_4 {
         #[cfg(windows)]
         let mut stop = signal::windows::ctrl_c()?;
         let shared = locks.clone();
-        let lead = locks.election("scheduler").lead_owned("10.0.0.7", move |_leader| schedule(shared.clone()));
+        let lead = locks.election("scheduler").repeat("10.0.0.7", move |_leader| schedule(shared.clone()));
         let mut leader = tokio::spawn(lead);
         tokio::select! {
             ended = &mut leader => return Ok(ended??), // the store refused the candidate
             _ = stop.recv() => {}
         }
         locks.shutdown(Duration::from_secs(10)).await;
-        match leader.await? {
-            Err(error) if !error.is_shutdown() => Err(error.into()),
-            _ => Ok(()),
-        }
+        Ok(leader.await??)
     }
 }
 
@@ -376,8 +388,6 @@ mod guides_other_fences_2 {
             .layer(TimeoutLayer::with_status_code(StatusCode::GATEWAY_TIMEOUT, Duration::from_secs(30)))
             .with_state(ledger)
     }
-
-    async fn write() {}
 }
 
 mod guides_other_fences_6 {
@@ -466,7 +476,8 @@ mod guides_recipes_1 {
         ship_unless_shipped: impl Future<Output = std::io::Result<()>> + Send + 'static,
     ) -> std::io::Result<()> {
         let lock = locks.lock(format!("order/{order}")); // a duplicate waits for it
-        lock.run_to_completion(|_guard| ship_unless_shipped).await? // acknowledge the message after this
+        let shipped = lock.run_to_completion(|_guard| ship_unless_shipped).await;
+        shipped.or_else(leasehold::Error::into_output)? // acknowledge the message after this
     }
 }
 
@@ -524,6 +535,29 @@ mod guides_recipes_4 {
 
     async fn build_report(planned: u64) -> Result<(), BoxDynError> {
         println!("building the report for {planned}");
+        Ok(())
+    }
+}
+
+mod guides_recipes_5 {
+    use leasehold::{Locks, Schedule};
+    use tokio::task::JoinSet;
+
+    async fn bill_nightly(locks: &Locks, tenants: Vec<u64>) -> Result<(), Box<dyn std::error::Error>> {
+        let schedule: Schedule = "0 3 * * *".parse()?;
+        let mut loops = JoinSet::new();
+        for tenant in tenants {
+            let job = locks.lock(format!("invoices/{tenant}")).on_schedule(schedule.clone());
+            loops.spawn(job.repeat(move |_run| send_invoices(tenant)));
+        }
+        while let Some(ended) = loops.join_next().await {
+            ended??; // each loop returns `Ok` at shutdown
+        }
+        Ok(())
+    }
+
+    async fn send_invoices(tenant: u64) -> std::io::Result<()> {
+        println!("billing tenant {tenant}");
         Ok(())
     }
 }
@@ -588,6 +622,17 @@ mod guides_semaphores_1 {
 }
 
 mod guides_semaphores_2 {
+    use leasehold::inspecting::Space;
+
+    async fn show_workers(locks: &leasehold::Locks) -> leasehold::Result<()> {
+        for holder in locks.inspect_in(Space::Permits, "render").await? {
+            println!("{holder}");
+        }
+        Ok(())
+    }
+}
+
+mod guides_semaphores_3 {
     use tokio::sync::mpsc::Receiver;
 
     async fn pool(locks: &leasehold::Locks, mut scenes: Receiver<u32>) -> leasehold::Result<()> {
@@ -609,7 +654,7 @@ mod guides_semaphores_2 {
     }
 }
 
-mod guides_semaphores_3 {
+mod guides_semaphores_4 {
     async fn render_large(locks: &leasehold::Locks) -> leasehold::Result<()> {
         let permits = locks.semaphore("cpus", 8).acquire_many(4).await?;
         println!("rendering on four CPUs");
@@ -617,7 +662,7 @@ mod guides_semaphores_3 {
     }
 }
 
-mod guides_semaphores_4 {
+mod guides_semaphores_5 {
     async fn analyse(locks: &leasehold::Locks) -> leasehold::Result<()> {
         locks.rw_lock("dataset").run_read(async |_reader| println!("analysing")).await
     }
@@ -629,13 +674,13 @@ mod guides_semaphores_4 {
     }
 }
 
-mod guides_semaphores_5 {
+mod guides_semaphores_6 {
     async fn transfer(locks: &leasehold::Locks, work: impl Future<Output = ()> + Send + 'static) -> leasehold::Result<()> {
         locks.all(["account/ada", "account/ben"]).run_to_completion(|_both| work).await
     }
 }
 
-mod guides_semaphores_6 {
+mod guides_semaphores_7 {
     async fn train(locks: &leasehold::Locks) -> std::io::Result<std::process::ExitStatus> {
         let gpus = locks.any_of(["gpu-0", "gpu-1"]);
         let mut command = tokio::process::Command::new("./train.sh");
@@ -647,11 +692,12 @@ mod guides_services_1 {
     use std::time::Duration;
 
     use axum::{extract::{Path, State}, http::StatusCode};
-    use leasehold::{ErrorKind, Locks};
+    use leasehold::{Error, ErrorKind, Locks};
 
     async fn ship(State(locks): State<Locks>, Path(order): Path<u64>) -> StatusCode {
         let lock = locks.lock(format!("order/{order}")).wait(Duration::from_secs(2));
-        match lock.run_to_completion(async move |_guard| println!("shipping {order}")).await {
+        let shipped = lock.run_to_completion(async move |_guard| println!("shipping {order}")).await;
+        match shipped.or_else(Error::into_output) {
             Ok(()) => StatusCode::OK,
             Err(error) if error.kind() == ErrorKind::Contended => StatusCode::CONFLICT,
             Err(_) => StatusCode::SERVICE_UNAVAILABLE,
@@ -660,6 +706,12 @@ mod guides_services_1 {
 }
 
 mod guides_services_2 {
+    async fn open_cache_locks() -> leasehold::Result<leasehold::Locks> {
+        leasehold::connect("redis://10.0.0.1").defer_if_unavailable().await
+    }
+}
+
+mod guides_services_3 {
     use std::time::Duration;
 
     #[tokio::main]
@@ -674,7 +726,7 @@ mod guides_services_2 {
     }
 }
 
-mod guides_services_3 {
+mod guides_services_4 {
     use std::time::Duration;
 
     use leasehold::Locks;
@@ -708,7 +760,16 @@ mod guides_services_3 {
     }
 }
 
-mod guides_services_4 {
+mod guides_services_5 {
+    use std::time::Duration;
+
+    async fn stop(ledger: &leasehold::FencedLocks, cache: &leasehold::Locks) {
+        ledger.shutdown(Duration::from_secs(20)).await; // its work can still use the cache
+        cache.shutdown(Duration::from_secs(5)).await;
+    }
+}
+
+mod guides_services_6 {
     use std::time::Duration;
 
     use leasehold::{Locks, Result};
@@ -1182,7 +1243,6 @@ mod stores_zk_2 {
     }
 }
 
-/// The API reference, the examples and the Kubernetes page showed the last three at the crate root.
 mod other_paths {
     use leasehold::kubernetes::{KubernetesConfig, connect_with};
     use leasehold::redis::FENCE_SCRIPT;

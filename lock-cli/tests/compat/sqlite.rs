@@ -10,7 +10,7 @@ use rusqlite::types::Value;
 use crate::compat::program::Program;
 use crate::compat::releases::fixture_name;
 use crate::compat::stored::{Store, assert_taken, load, store_tests};
-use crate::compat::text::{fixture, fixture_path, pinned, replace};
+use crate::compat::text::{fixture, fixture_path, pinned};
 
 struct Sqlite(tempfile::TempDir);
 
@@ -63,11 +63,6 @@ impl Store for Sqlite {
     /// The entries of later releases last only while their process holds a kernel lock.
     fn can_load_waiters(release: &str) -> bool {
         release == "0.1.0c"
-    }
-
-    /// A minimum hold also has its time of day, which 0.1.9 ignores.
-    fn mask(dump: &str) -> String {
-        replace(dump, r#","hold_until_ms":\d+,"hold_ms":\d+"#, |_| String::new())
     }
 
     fn dump(&self) -> String {
@@ -211,4 +206,36 @@ fn last_release_keeps_old_failures() {
         fs::write(path, pinned(&store.dump())).unwrap();
     }
     check_old_failures(&store, &released);
+}
+
+/// Checks that `program` finds the IDs that 0.2.0 has moved from a job's full list to its overflow records.
+fn check_overflow_records(store: &Sqlite, program: &Program) {
+    let dump = fixture(&fixture_name("sqlite-overflow", "0.2.0"));
+    assert!(dump.contains("inbox (earlier IDs "), "the fixture has no overflow record");
+    store.load(&dump);
+    for id in [0, 4, 500, 1069] {
+        program.expect(75, &format!("run --once-for {id} inbox -- true"));
+    }
+    program.ok("run --once-for 1070 inbox -- true");
+}
+
+#[test]
+fn overflow_records_are_read() {
+    let store = Sqlite::start();
+    check_overflow_records(&store, &Program::today(&store.url()));
+}
+
+#[test]
+#[ignore = "full tier"]
+fn last_release_reads_overflow_records() {
+    let store = Sqlite::start();
+    let released = Program::released(&store.url());
+    let path = fixture_path(&fixture_name("sqlite-overflow", "0.2.0"));
+    if !path.exists() {
+        for id in 0..1070 {
+            released.ok(&format!("run --once-for {id} inbox -- true"));
+        }
+        fs::write(path, pinned(&store.dump())).unwrap();
+    }
+    check_overflow_records(&store, &released);
 }

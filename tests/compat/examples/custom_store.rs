@@ -14,7 +14,7 @@ use std::time::{Duration, SystemTime};
 use leasehold::store::{
     Attempt, BreakMode, Claim, ClockKind, Contention, Converter, Effect, Error, ErrorKind, Eviction, Expiry, Fault,
     FencingToken, Finding, Guarantees, HeldBy, Holder, HolderInfo, Lease, LockName, LockStore, Locks, Publisher, Realm,
-    ReleaseOutcome, RenewalBatch, RenewalOutcome, Result, Retention, Space, TokenRaiser,
+    ReleaseOutcome, RenewalBatch, RenewalOutcome, Result, Retention, Space,
 };
 use serde::{Deserialize, Serialize};
 
@@ -129,10 +129,6 @@ impl LockStore for JsonStore {
             held.then(|| contents.rows.remove(owned.name()))
         };
         Ok(if self.step(own).await?.is_some() { ReleaseOutcome::Held } else { ReleaseOutcome::NotHeld })
-    }
-
-    fn token_raiser(&self) -> Option<&dyn TokenRaiser> {
-        None // only needed for members of a quorum with tokens
     }
 
     fn converter(&self) -> Option<&dyn Converter> {

@@ -1,26 +1,31 @@
-//! Two schedulers elect a leader. When it stops, the other takes over, and a client follows the change.
+//! Two schedulers elect a leader. When its work fails, the other takes over, and a client follows the change.
 //!
 //! Run with `cargo run --example leader`.
 
 use std::error::Error;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+use std::time::Duration;
 
 use leasehold::Locks;
 use leasehold::inspecting::HeldBy;
 use tokio::sync::Notify;
 
 static LEADERS: AtomicU32 = AtomicU32::new(0);
-static DONE: Notify = Notify::const_new();
+static FAULT: Notify = Notify::const_new();
 
-/// Campaigns with this address, and works as the leader until the work is done.
+/// Campaigns with this address, and works whenever it leads, until the shutdown.
 async fn scheduler(locks: &Locks, address: &str) -> Result<(), Box<dyn Error>> {
     let work = |_leader| async {
         assert_eq!(LEADERS.fetch_add(1, SeqCst), 0, "two leaders at once");
-        DONE.notified().await;
+        let worked = tokio::select! {
+            () = FAULT.notified() => Err("the database is down"),
+            () = locks.shutting_down() => Ok(()),
+        };
         LEADERS.fetch_sub(1, SeqCst);
+        worked
     };
-    // If the leadership is lost, the work is dropped, and the scheduler campaigns again.
-    Ok(locks.election("scheduler").lead(address, work).await?)
+    // If the work fails or the leadership is lost, the scheduler campaigns again.
+    Ok(locks.election("scheduler").repeat(address, work).await?)
 }
 
 /// Returns the leader's published address, if there is a leader.
@@ -28,7 +33,7 @@ fn address(leader: Option<&HeldBy>) -> Option<String> {
     leader.and_then(|by| String::from_utf8(by.value.clone()?).ok())
 }
 
-/// Prints two successive leaders, and lets each finish its work.
+/// Prints two successive leaders, makes the work of each fail, and shuts the schedulers down.
 async fn client(locks: &Locks) -> Result<(), Box<dyn Error>> {
     let mut seen = locks.election("scheduler").observe().await?;
     let mut known = vec![None];
@@ -37,8 +42,9 @@ async fn client(locks: &Locks) -> Result<(), Box<dyn Error>> {
         let leader = address(seen.wait_for(|by| !known.contains(&address(by.as_ref()))).await?.as_ref());
         println!("The leader is at {}.", leader.as_deref().unwrap_or_default());
         known.push(leader);
-        DONE.notify_one();
+        FAULT.notify_one();
     }
+    locks.shutdown(Duration::from_secs(10)).await;
     Ok(())
 }
 

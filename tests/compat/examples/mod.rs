@@ -1,5 +1,6 @@
 mod accounts;
 mod axum_service;
+mod billing;
 mod compare_stores;
 mod cron;
 mod custom_backend;

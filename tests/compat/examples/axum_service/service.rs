@@ -56,7 +56,7 @@ impl App {
         let (campaigning, campaign_ended) = oneshot::channel::<()>();
         let leader = tokio::spawn(async move {
             let _campaigning = campaigning; // dropped when this task ends, also by a panic
-            app.locks.election("totals").lead(address, |leader| app.record_totals(leader)).await
+            app.locks.election("totals").repeat(address, |leader| app.record_totals(leader)).await
         });
         // Without a candidate, the service would look healthy while nobody records the totals.
         let stop = async move {
@@ -74,10 +74,8 @@ impl App {
         self.locks.shutdown(GRACE).await;
         let led = leader.await;
         self.pool.close().await;
-        match led? {
-            Err(error) if !error.is_shutdown() => Err(error.into()),
-            _ => Ok(served?),
-        }
+        led??;
+        Ok(served?)
     }
 
     /// Books a deposit unless its ID is known, and returns the balance.
@@ -99,18 +97,17 @@ impl App {
         Ok(balance)
     }
 
-    /// The leader's work. It is cancelled when leadership is lost, and returns between two totals at shutdown.
-    async fn record_totals(&self, leader: Arc<FencedLeader>) {
+    /// The leader's work. It is cancelled when leadership is lost, and returns between two totals at shutdown. After an
+    /// error, `repeat` resigns and campaigns again.
+    async fn record_totals(&self, leader: Arc<FencedLeader>) -> Result {
         let mut minutes = tokio::time::interval(Duration::from_secs(60));
         loop {
             tokio::select! {
                 biased;
-                () = self.locks.shutting_down() => return,
+                () = self.locks.shutting_down() => return Ok(()),
                 _ = minutes.tick() => {}
             }
-            if let Err(error) = self.record_total(&leader).await {
-                eprintln!("cannot record the total: {error}");
-            }
+            self.record_total(&leader).await?;
         }
     }
 
@@ -135,7 +132,8 @@ async fn deposit(
     let lock = app.locks.lock(format!("account/{account}")).class("account");
     // axum drops this handler if the client hangs up. The work then continues, and keeps the lock until it ends.
     let booked = lock.run_to_completion(async move |guard| app.book(&guard, &account, &id, amount).await).await;
-    let error = match booked {
+    // Behind the fence, the work's own result says whether it committed, even if the lease was lost meanwhile.
+    let error = match booked.or_else(leasehold::Error::into_output) {
         Ok(Ok(balance)) => return (StatusCode::OK, balance.to_string()),
         Err(error) if error.kind() == ErrorKind::InvalidName => return (StatusCode::BAD_REQUEST, error.to_string()),
         Ok(Err(error)) => error,
