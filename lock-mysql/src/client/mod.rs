@@ -5,8 +5,8 @@ pub(crate) mod batch;
 pub(crate) mod connect;
 pub(crate) mod connection;
 pub(crate) mod failover;
+mod group;
 pub(crate) mod login;
-mod merge;
 pub(crate) mod pool;
 pub(crate) mod reply;
 mod socket;
@@ -26,11 +26,15 @@ use crate::client::pool::PrimaryConnector;
 use crate::client::reply::Reply;
 use crate::config::MySqlConfig;
 use crate::error;
+use crate::layout::list::MAX_LIST_CALLS;
 use crate::layout::statement::{Statement, Step};
 
-/// The maximum number of steps in one message. Unless they merge, each commits separately, which can take
+/// The maximum number of steps in one message, where a list counts as one. Each commits separately, which can take
 /// milliseconds.
-const MAX_BATCH_STEPS: usize = 64;
+const MAX_MESSAGE_STEPS: usize = 64;
+
+/// The maximum number of calls that are grouped together, which is about that of a batch of plain locks.
+const MAX_BATCH_CALLS: usize = 2 * MAX_LIST_CALLS;
 
 /// The connections to the primary, which all runtimes share. Renewals go ahead of all other steps.
 #[derive(Debug)]
@@ -66,7 +70,7 @@ impl Client {
     }
 
     fn new(pools: Pools<PrimaryConnector>, config: Arc<MySqlConfig>) -> Result<Arc<Client>> {
-        let steps = Batcher::new("mysql", MAX_BATCH_STEPS).with_in_flight(config.connections / 2, config.connections);
+        let steps = Batcher::new("mysql", MAX_BATCH_CALLS).with_in_flight(config.connections / 2, config.connections);
         let pool = pools.get()?;
         let usage = Usage::new(&pool)?;
         let was_closed = AtomicBool::new(false);
@@ -157,14 +161,16 @@ impl BatchExecutor for Client {
         &self.steps
     }
 
-    async fn execute(self: Arc<Self>, batch: Vec<PendingOp<Step, Outcome>>) {
-        let Some((mut connection, batch)) = self.pool.acquire_for(batch).await else { return };
-        let mut groups = merge::group(batch);
-        while !groups.is_empty() {
-            let merged: Vec<_> = groups.iter().map(merge::step_of).collect();
-            let steps: Vec<&Step> = merged.iter().map(AsRef::as_ref).collect();
+    async fn execute(self: Arc<Self>, mut unsent: Vec<PendingOp<Step, Outcome>>) {
+        while !unsent.is_empty() {
+            let Some((mut connection, batch)) = self.pool.acquire_for(unsent).await else { return };
+            let mut groups = group::group(batch);
+            let later = groups.split_off(groups.len().min(MAX_MESSAGE_STEPS));
+            let listed: Vec<_> = groups.iter().map(group::step_of).collect();
+            let steps: Vec<&Step> = listed.iter().map(AsRef::as_ref).collect();
             let outcomes = send(&mut connection, &self.config, &steps).await;
-            groups = merge::answer(groups, outcomes);
+            unsent = group::answer(groups, outcomes);
+            unsent.extend(later.into_iter().flatten());
         }
     }
 }

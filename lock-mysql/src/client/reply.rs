@@ -8,7 +8,7 @@ use lock_sql::Response;
 use sqlx::mysql::{MySqlQueryResult, MySqlRow};
 
 use crate::error;
-use crate::layout::record::{holder, number, text};
+use crate::layout::record::{has_name, holder, number, text};
 
 /// The reply to one statement.
 pub(crate) struct StatementResult {
@@ -25,7 +25,7 @@ impl StatementResult {
     }
 }
 
-/// The reply to a step: one result for each of its statements. The callers of a merged step share it.
+/// The reply to a step: one result for each of its statements. The callers of a list share it.
 #[derive(Clone)]
 pub(crate) struct Reply {
     pub(crate) results: Arc<[StatementResult]>,
@@ -41,6 +41,11 @@ impl Reply {
     /// The rows of all its statements.
     pub(crate) fn rows(&self) -> impl Iterator<Item = &MySqlRow> {
         self.results.iter().flat_map(|result| &result.rows)
+    }
+
+    /// The rows with this row name. The reply to a list also has those of other names.
+    pub(crate) fn rows_of(&self, name: &str) -> impl Iterator<Item = &MySqlRow> {
+        self.rows().filter(move |row| has_name(row, name))
     }
 
     /// The row name and holder of each row.

@@ -1,5 +1,6 @@
 //! The tables, their rows and the SQL. Nothing here does I/O.
 
+pub(crate) mod list;
 pub(crate) mod queue;
 pub(crate) mod record;
 pub(crate) mod schema;

@@ -21,7 +21,10 @@ const MARKER: &str = "left(concat(x'04', $1), 513)";
 
 const IS_EVICTED: &str = "exists (select 1 from {q} z where z.name = {marker} and z.holder = $2)";
 
-const IS_ANY_EVICTED: &str = "exists (select 1 from {q} z where z.name = {marker} and z.holder in ({holders}))";
+/// True if one of the `{holders}` was evicted from the lock `$1`, or is behind a lapsed entry.
+const NEEDS_QUEUE: &str = "(exists (select 1 from {q} z where z.name = {marker} and field(z.holder, {holders}))
+    or (select min(z.place) from {q} z where z.name = $1 and z.expires_at <= utc_timestamp(6))
+        < (select max(z.place) from {q} z where z.name = $1 and field(z.holder, {holders})))";
 
 /// True if an entry, live or lapsed, is ahead of that of `$2`.
 const IS_BEHIND: &str = "exists (select 1 from {q} z where z.name = $1 and z.place < {place})";
@@ -90,13 +93,19 @@ const EVICT: &str = "start transaction;
 
 const PRUNE: &str = "delete from {q} where expires_at < timestampadd(microsecond, -$1, utc_timestamp(6))";
 
-/// Deletes the entries of the claims that were served, and the lapsed entries that they passed. The range is only
-/// locked if there are any, and the transaction waits for no lease afterwards.
+/// Deletes the entry of a claim that was served, and the lapsed entries that it passed. The range is only locked if
+/// there are any, and the transaction waits for no lease afterwards.
 const DEQUEUE: &str = "select coalesce(max(place), 0) into @place from {q}
-        where name = $1 and {is_served};
+        where name = $1 and holder = $2 and (@granted or @whole or @shared);
     select count(*) into @passed from {q} where name = $1 and place < @place and expires_at <= utc_timestamp(6);
-    {delete_served} and @place > 0;
+    delete from {q} where name = $1 and holder = $2 and @place > 0;
     delete from {q} where name = $1 and place < @place and expires_at <= utc_timestamp(6) and @passed > 0;";
+
+/// Deletes the entries of a list's granted claims. The join finds each by its key. A scan would wait for the entries
+/// of other transactions.
+const DEQUEUE_LIST: &str = "delete {q} from ({calls: name, holder}) c
+    straight_join {q} force index (primary) on {q}.name = c.name and {q}.holder = c.holder
+    where @granted & c.call_bit;";
 
 pub(crate) fn statements(logs_statements: bool) -> QueueStatements<Statement> {
     let make = |action, sql: &str| Statement::new(action, expand(sql));
@@ -145,24 +154,20 @@ pub(crate) fn admit(request: &str) -> String {
 
 /// Fills in the queue's part of a step that grants the lock `$1` to `$2`: `{read_queue}` may set `@reserved`.
 pub(crate) fn for_turn(sql: &str, turn: Turn) -> String {
-    let is_served = "holder = $2 and (@granted or @whole or @shared)";
-    with_queue(sql, turn, is_served, "delete from {q} where name = $1 and holder = $2")
-}
-
-/// The same for a step that grants shares to the first `@count` of its `{holders}`. It also fills in
-/// `{is_any_evicted}`.
-pub(crate) fn for_merged_turn(sql: &str, turn: Turn) -> String {
-    let is_any_evicted = if turn == Turn::Admitted { expand(IS_ANY_EVICTED) } else { "false".to_owned() };
-    let is_served = "holder in ({holders}) and field(holder, {holders}) <= @count and @granted";
-    // The join finds each entry by its key. A scan would wait for the entries of other transactions.
-    let delete_served = "delete {q} from ({numbered}) c
-        straight_join {q} force index (primary) on {q}.name = $1 and {q}.holder = c.holder where c.number <= @count";
-    with_queue(&sql.replace("{is_any_evicted}", &is_any_evicted), turn, is_served, delete_served)
-}
-
-fn with_queue(sql: &str, turn: Turn, is_served: &str, delete_served: &str) -> String {
-    let dequeue = DEQUEUE.replace("{is_served}", is_served).replace("{delete_served}", delete_served);
     let read = format!("select {} into @reserved;", is_reserved(turn));
     sql.replace("{read_queue}", if turn == Turn::Unqueued { "" } else { &read })
-        .replace("{dequeue}", if turn == Turn::Admitted { &dequeue } else { "" })
+        .replace("{dequeue}", if turn == Turn::Admitted { DEQUEUE } else { "" })
+}
+
+/// The same for a list, which has the conditions `{is_reserved}` and `{needs_queue}` for each name `l.name`.
+pub(crate) fn for_turn_of_list(sql: &str, turn: Turn) -> String {
+    let (is_reserved, needs_queue, dequeue) = match turn {
+        Turn::Unqueued => ("false", "false", ""),
+        Turn::Newcomer => (HAS_WAITERS, "false", ""),
+        Turn::Admitted => ("false", NEEDS_QUEUE, DEQUEUE_LIST),
+    };
+    let for_each_name = |condition| expand(condition).replace("$1", "l.name");
+    sql.replace("{is_reserved}", &for_each_name(is_reserved))
+        .replace("{needs_queue}", &for_each_name(needs_queue))
+        .replace("{dequeue}", dequeue)
 }

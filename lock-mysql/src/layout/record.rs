@@ -130,6 +130,11 @@ pub(crate) fn holder(row: &MySqlRow) -> Option<Holder> {
     Some(Holder::from_u128(u128::from_be_bytes(bytes)))
 }
 
+/// Returns true if the column `name` has this row name.
+pub(crate) fn has_name(row: &MySqlRow, name: &str) -> bool {
+    bytes(row, "name") == Some(Some(name.as_bytes()))
+}
+
 /// The row name and holder of this claim. One holder can have several names.
 pub(crate) fn lease_of(claim: &Claim) -> (String, Holder) {
     (row_name_of(claim), claim.holder())

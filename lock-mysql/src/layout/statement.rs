@@ -1,6 +1,5 @@
 //! [`Statement`]: the SQL of a step; [`Step`]: the same with its values.
 
-use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -28,18 +27,16 @@ pub(crate) struct Statement {
     /// It is a poll whose reply only prompts a request, so it needs no primary check.
     pub(crate) is_hint: bool,
     prepared: Option<Prepared>,
-    merge: Option<Arc<Merge>>,
+    pub(super) list_form: Option<Arc<ListForm>>,
 }
 
-/// How concurrent steps of one statement become one step, whose reply all their callers get.
+/// The form in which a statement about one name takes a [list](crate::layout::list) of concurrent calls. All their
+/// callers get its reply.
 #[derive(Debug)]
-pub(crate) struct Merge {
-    /// The SQL of the merged step. Its parameters are those of the first step.
+pub(crate) struct ListForm {
     pub(crate) sql: String,
-    /// Returns true if the steps with these values may be merged.
-    pub(crate) can_merge: fn(&[Value], &[Value]) -> bool,
-    /// Completes the SQL with the values of all steps.
-    pub(crate) fill: fn(&str, &[&[Value]]) -> String,
+    /// Returns true if two calls for the same name, with these values, may be in one list.
+    pub(crate) may_share_name: fn(&[Value], &[Value]) -> bool,
     /// The steps run before all others of their message.
     pub(crate) goes_first: bool,
 }
@@ -77,7 +74,7 @@ struct Prepared {
 }
 
 /// The value of a parameter.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Value {
     Bytes(Vec<u8>),
     Number(u64),
@@ -110,7 +107,7 @@ impl Statement {
             is_followed_by_read: false,
             is_hint: false,
             prepared,
-            merge: None,
+            list_form: None,
             sql,
         }
     }
@@ -123,8 +120,8 @@ impl Statement {
         Statement { is_hint: true, ..self }
     }
 
-    pub(crate) fn merging(self, merge: Option<Merge>) -> Statement {
-        Statement { merge: merge.map(Arc::new), ..self }
+    pub(crate) fn with_list_form(self, form: Option<ListForm>) -> Statement {
+        Statement { list_form: form.map(Arc::new), ..self }
     }
 
     pub(crate) fn with(&self, values: &[Value]) -> Step {
@@ -149,32 +146,22 @@ impl Prepared {
 }
 
 impl Step {
-    /// Returns the step without its [`Merge`].
+    /// Returns the step without its [`ListForm`].
     pub(crate) fn alone(mut self) -> Step {
-        self.statement.merge = None;
+        self.statement.list_form = None;
         self
     }
 
-    pub(crate) fn can_merge(&self, other: &Step) -> bool {
-        let Some(merge) = &self.merge else { return false };
-        let is_same_statement = other.merge.as_ref().is_some_and(|other| Arc::ptr_eq(merge, other));
-        is_same_statement && (merge.can_merge)(&self.values, &other.values)
+    pub(super) fn has_list_form(&self, form: &Arc<ListForm>) -> bool {
+        self.list_form.as_ref().is_some_and(|own| Arc::ptr_eq(own, form))
     }
 
     pub(crate) fn goes_first(&self) -> bool {
-        self.merge.as_ref().is_some_and(|merge| merge.goes_first)
+        self.list_form.as_ref().is_some_and(|form| form.goes_first)
     }
 
-    /// Returns one step for all of these, each pair of which [can merge](Step::can_merge).
-    pub(crate) fn merged<'s>(steps: &[&'s Step]) -> Cow<'s, Step> {
-        let first = steps[0];
-        match &first.merge {
-            Some(merge) if steps.len() > 1 => {
-                let values: Vec<_> = steps.iter().map(|step| &step.values[..]).collect();
-                Cow::Owned(Statement::new(first.action, (merge.fill)(&merge.sql, &values)).with(&first.values))
-            }
-            _ => Cow::Borrowed(first),
-        }
+    pub(super) fn values(&self) -> &[Value] {
+        &self.values
     }
 
     /// Returns the step as text, which can be batched. Strings are hex-encoded, so they are never parsed as SQL,

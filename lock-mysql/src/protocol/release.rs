@@ -19,11 +19,11 @@ use std::time::Duration;
 
 use lock_core::kit::{Batcher, PendingOp, Submission};
 use lock_core::{Claim, Holder, Result};
-use lock_sql::to_micros;
+use lock_sql::{row_name_of, to_micros};
 
 use crate::client::batch::Outcome;
 use crate::client::reply::{Reply, StatementResult};
-use crate::layout::record::{holder, lease_of, lease_values};
+use crate::layout::record::{has_name, holder, lease_of, lease_values};
 use crate::layout::statements::batches::release_batch;
 use crate::protocol::Context;
 use crate::protocol::batch::{run_batch, send_alone};
@@ -78,9 +78,12 @@ pub(super) async fn release_share(cx: &Context, claim: &Claim, linger: Duration)
     }
 }
 
-/// Returns true if the release of a share, which may have been merged with others, deleted the claim's row.
+/// Returns true if the release of a share, which may have been one of a list, deleted the claim's row.
 fn has_deleted(reply: &Reply, claim: &Claim) -> bool {
     let [_start, held, _delete, kept, _commit] = &reply.results[..] else { return reply.changed() };
-    let has_claim = |result: &StatementResult| result.rows.iter().any(|row| holder(row) == Some(claim.holder()));
+    let name = row_name_of(claim);
+    let has_claim = |result: &StatementResult| {
+        result.rows.iter().any(|row| has_name(row, &name) && holder(row) == Some(claim.holder()))
+    };
     has_claim(held) && !has_claim(kept)
 }

@@ -20,8 +20,9 @@ mod incompatible;
 mod interleavings;
 mod like_the_client;
 mod limits;
+mod lists;
+mod lists_of_one_name;
 mod maintenance;
-mod merging;
 mod mysql_releases;
 mod named_locks;
 #[cfg(feature = "sqlx-pool")]
@@ -38,4 +39,5 @@ mod sessions;
 mod shares;
 mod tables;
 mod tls;
+mod together;
 mod waiting;

@@ -38,7 +38,7 @@ impl Ending {
         [Ending::MinimumHold, Ending::FencedMinimumHold, Ending::Break(BreakMode::Revoke)];
 }
 
-/// A lock has different SQL for a single call and for a batch.
+/// Each kind of lease has different SQL for a single call and for a batch.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Route {
     Alone,
@@ -48,12 +48,12 @@ pub(crate) enum Route {
 pub(crate) const ROUTES: [Route; 2] = [Route::Alone, Route::Batched];
 
 impl Route {
-    /// Makes a call for `claim`. A store batches it if a call for another lock is in flight.
+    /// Makes a call for `claim`. A store batches it if calls of its kind for another name are in flight.
     pub(crate) async fn call<T>(self, claim: &Claim, call: impl AsyncFn(&Claim) -> T) -> T {
         if self == Route::Alone {
             return call(claim).await;
         }
-        let ahead = Claim::new(name("ahead"), LONG_TTL);
+        let ahead = Claim::new(name("ahead"), LONG_TTL).with_share(claim.share());
         // On a busy machine, the first call can finish within its first poll.
         let (_, _, outcome) = tokio::join!(call(&ahead), call(&ahead), call(claim));
         outcome

@@ -8,7 +8,6 @@
 //! cannot be removed until that ends.
 
 use crate::layout::record::row_columns;
-use crate::layout::statement::Statement;
 
 /// Locks the row of the name `$1`, and reads whether it is `@taken` exclusively, the number of `@others` with shares
 /// and their smallest limit, and whether `$2` already has an exclusive (`@whole`) or `@shared` lease. Without a row all
@@ -40,12 +39,12 @@ const SHOW_NAME: &str = concat!(
       union all
       select ",
     row_columns!(),
-    ", 'own', 0, 0, 0, 0 from {m} m join {s} l on l.name = $1 and {is_own}
+    ", 'own', 0, 0, 0, 0 from {m} m join {s} l on l.name = $1 and l.holder = $2
       where m.id = 1 and l.state = 'held' and l.expires_at > utc_timestamp(6)
       union all
       (select ",
     row_columns!(),
-    ", 'other', 0, 0, 0, 0 from {m} m join {s} l on l.name = $1 and {is_other}
+    ", 'other', 0, 0, 0, 0 from {m} m join {s} l on l.name = $1 and l.holder <> $2
       where m.id = 1 order by l.expires_at limit 1)"
 );
 
@@ -101,7 +100,7 @@ pub(super) const TAKE_OVER: &str = "{lock_name};
 /// Removes the shares of a name that have ended. One that fences a transaction stays, and is returned.
 pub(super) const REMOVE_ENDED: &str =
     "delete from {s} where name = $1 and expires_at <= utc_timestamp(6) and {share_is_unfenced};
-    select 1 from {s} where name = $1 and expires_at <= utc_timestamp(6) limit 1";
+    select name from {s} where name = $1 and expires_at <= utc_timestamp(6) limit 1";
 
 /// Turns the lease of `$2` into a share, `$5` its limit, with the same token. The row's token rises,
 /// as with every new share. If the lease is such a share already, that is returned.
@@ -132,14 +131,8 @@ pub(super) const UPGRADE: &str = "{lock_name};
     {show_name};
     commit";
 
-/// Completes one of these statements.
-pub(super) fn expand(action: &'static str, sql: &str) -> Statement {
-    Statement::new(action, with_parts(sql, "l.holder = $2", "l.holder <> $2"))
-}
-
-/// Inserts the parts that these statements share. The conditions choose the shares `l` that `SHOW_NAME` returns.
-pub(super) fn with_parts(sql: &str, is_own: &str, is_other: &str) -> String {
-    let show_name = SHOW_NAME.replace("{is_own}", is_own).replace("{is_other}", is_other);
-    let sql = sql.replace("{lock_name}", LOCK_NAME).replace("{show_name}", &show_name);
+/// Inserts the parts that these statements share.
+pub(super) fn expand(sql: &str) -> String {
+    let sql = sql.replace("{lock_name}", LOCK_NAME).replace("{show_name}", SHOW_NAME);
     sql.replace("{extend_own}", EXTEND_OWN).replace("{note_fence}", NOTE_FENCE)
 }

@@ -8,18 +8,16 @@
 pub(crate) mod batches;
 pub(crate) mod emptied;
 mod grants;
-mod merged;
+mod lists;
 pub(crate) mod runs;
 mod shares;
-
-use std::collections::BTreeSet;
 
 use lock_sql::{ByTurn, CommonStatements, LeaseStatements, Turn};
 
 use self::emptied::Marks;
 use crate::layout::queue::{admit, for_turn, is_reserved};
 use crate::layout::record::row_columns;
-use crate::layout::statement::{Merge, Statement, Value};
+use crate::layout::statement::{ListForm, Statement};
 
 /// The statements of a store.
 pub(crate) struct Statements {
@@ -28,10 +26,9 @@ pub(crate) struct Statements {
     pub(crate) request: ByTurn<Statement>,
     pub(crate) look: ByTurn<Statement>,
     pub(crate) commit_probe: Statement,
-    pub(crate) insert_free: Statement,
     pub(crate) insert_and_request: Statement,
-    pub(crate) grant: ByTurn<Statement>,
-    pub(crate) take_over: ByTurn<Statement>,
+    pub(crate) grant: ByTurn<Granting>,
+    pub(crate) take_over: ByTurn<Granting>,
     pub(crate) remove_ended: Statement,
     pub(crate) admit: Statement,
     pub(crate) count_connections: Statement,
@@ -46,6 +43,14 @@ pub(crate) struct Statements {
     pub(crate) new_realm: Statement,
     /// Prunes the rows after those that any process visited last.
     pub(crate) prune_next: Statement,
+}
+
+/// The steps that request a share, or a lock whose name may have shares.
+pub(crate) struct Granting {
+    pub(crate) request: Statement,
+    /// For a name without a row. The insert commits first, because its locks would otherwise be held while the request
+    /// waits for other rows, and deadlock with other grants.
+    pub(crate) insert_and_request: Statement,
 }
 
 /// Grants a lock that is free, has expired, or is the claim's own, provided that the realm is `$6`. The affected row
@@ -109,23 +114,8 @@ const INSERT_FREE: &str =
 /// The SQL that inserts the first rows of this number of names, which are its values.
 pub(crate) fn insert_free(count: usize, marks: Marks) -> String {
     let names: Vec<_> = (1..=count).map(|number| format!("${number}")).collect();
-    with_wanted_names(&marks.expand(INSERT_FREE), &names)
-}
-
-/// Merges the steps that each insert the first row of one name.
-fn merged_inserts(marks: Marks) -> Merge {
-    let fill = |sql: &str, steps: &[&[Value]]| {
-        // The names are sorted, so that the inserts of two processes cannot deadlock.
-        let names: BTreeSet<_> = steps.iter().map(|values| values[0].literal()).collect();
-        with_wanted_names(sql, &Vec::from_iter(names))
-    };
-    Merge { sql: marks.expand(INSERT_FREE), can_merge: |_, _| true, fill, goes_first: false }
-}
-
-/// Completes [`INSERT_FREE`] with these parameters or literals.
-fn with_wanted_names(sql: &str, names: &[String]) -> String {
     let rows: Vec<_> = names.iter().map(|name| format!("select {name} as name")).collect();
-    sql.replace("{wanted}", &rows.join(" union all ")).replace("{names}", &names.join(", "))
+    marks.expand(INSERT_FREE).replace("{wanted}", &rows.join(" union all ")).replace("{names}", &names.join(", "))
 }
 
 /// Releases a lock that is held, unless its token is above `$3`.
@@ -237,10 +227,17 @@ impl Statements {
             _ => REQUEST.replace("{is_reserved}", &is_reserved(turn)),
         };
         // With statement logging, a change of several rows would lock the gaps between them.
-        let merge = |merge: Merge| (!logs_statements).then_some(merge);
-        let grant = |turn| {
-            let alone = grants::expand("acquiring a shared lock", &for_turn(grants::GRANT, turn));
-            alone.merging(merge(merged::grant(turn)))
+        let listed =
+            |statement: Statement, form: ListForm| statement.with_list_form((!logs_statements).then_some(form));
+        let granting = |action, sql, list_form: fn(Turn) -> ListForm, turn| {
+            let sql = grants::expand(&for_turn(sql, turn));
+            let insert_list = marks.expand(INSERT_FREE).replace("{wanted}", "{calls: name}");
+            let mut inserting = list_form(turn);
+            inserting.sql = format!("{insert_list};{}", inserting.sql);
+            Granting {
+                request: listed(make(action, &sql), list_form(turn)),
+                insert_and_request: listed(make(action, &format!("{};{sql}", insert_free(1, marks))), inserting),
+            }
         };
         Statements {
             common: common(catch_up, marks),
@@ -248,21 +245,20 @@ impl Statements {
             request: ByTurn::new(|turn| make("acquiring a lock", &request(turn)).followed_by_read()),
             look: ByTurn::new(|turn| make("acquiring a lock", &LOOK.replace("{is_reserved}", &is_reserved(turn)))),
             commit_probe: make("acquiring a lock", &marks.expand(COMMIT_PROBE)),
-            insert_free: make("acquiring a shared lock", &insert_free(1, marks)).merging(merge(merged_inserts(marks))),
             insert_and_request: make(
                 "acquiring a lock",
                 &format!("{};{}", insert_free(1, marks), request(Turn::Unqueued)),
             ),
-            grant: ByTurn::new(grant),
-            take_over: ByTurn::new(|turn| grants::expand("acquiring a lock", &for_turn(grants::TAKE_OVER, turn))),
-            remove_ended: make("removing expired shared locks", grants::REMOVE_ENDED),
+            grant: ByTurn::new(|turn| granting("acquiring a shared lock", grants::GRANT, lists::grant, turn)),
+            take_over: ByTurn::new(|turn| granting("acquiring a lock", grants::TAKE_OVER, lists::take_over, turn)),
+            remove_ended: listed(make("removing expired shared locks", grants::REMOVE_ENDED), lists::remove_ended()),
             admit: make("acquiring a lock", &admit(REQUEST)),
             count_connections: make("counting connections", COUNT_CONNECTIONS),
             count_user_connections: make("counting connections", COUNT_USER_CONNECTIONS),
-            downgrade: grants::expand("converting a lease", grants::DOWNGRADE),
-            upgrade: grants::expand("converting a lease", grants::UPGRADE),
+            downgrade: make("converting a lease", &grants::expand(grants::DOWNGRADE)),
+            upgrade: make("converting a lease", &grants::expand(grants::UPGRADE)),
             release: make("releasing a lock", RELEASE),
-            release_share: make("releasing a shared lock", shares::RELEASE).merging(merge(merged::release())),
+            release_share: listed(make("releasing a shared lock", shares::RELEASE), lists::release()),
             release_fenced_share: make("releasing a shared lock", shares::RELEASE_FENCED),
             release_lingering_share: make("releasing a shared lock", shares::RELEASE_LINGERING),
             remove_mark: make("releasing a lock", shares::REMOVE_MARK),

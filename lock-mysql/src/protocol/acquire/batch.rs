@@ -60,6 +60,8 @@ async fn request(cx: &Context, connection: &mut PooledConnection, mut batch: Vec
     if batch.is_empty() {
         return batch;
     }
+    // Lists of shares lock their rows in this order too, so that they do not deadlock with this batch.
+    batch.sort_by(|one, other| claim_of(one).name().cmp(claim_of(other).name()));
     // One newcomer makes the whole batch respect the queue. An unqueued claim that this refuses is then sent alone.
     let has_newcomer = batch.iter().any(is_newcomer);
     let turn = if has_newcomer { Turn::Newcomer } else { Turn::Unqueued };

@@ -2,7 +2,7 @@
 //!
 //! One transaction locks the name's row, counts the shares, grants the lease if it can, and returns [`NameRows`]. The
 //! client only interprets those rows: it looks for the claim's own lease first, and then for the reason for a refusal.
-//! Equal requests for a share that are sent in one message use one transaction.
+//! The requests in one message form lists, each of which is one transaction for all its names.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use crate::client::batch::Outcome;
 use crate::client::reply::Reply;
 use crate::layout::record::{Row, grant_values, holder, number, text};
 use crate::layout::statement::{Statement, Value};
+use crate::layout::statements::Granting;
 use crate::protocol::Context;
 use crate::protocol::outcome::row_locked;
 use crate::protocol::prune::{maybe_prune, prune_shares};
@@ -69,8 +70,8 @@ fn refused_without_holder(request: Request<'_>) -> Answer {
 
 /// Requests a share, or a lock whose name has or had shares.
 ///
-/// The answer is [`Answer::Busy`] if the name had no row, had expired shares, or has a locked fence row. In the last
-/// attempt, a locked fence row counts as a holder.
+/// The answer is [`Answer::Busy`] if the name had expired shares, or has a locked fence row. In the last attempt, a
+/// locked fence row counts as a holder.
 pub(crate) async fn request_share(cx: &Context, request: Request<'_>) -> Result<Answer> {
     let Request { claim, turn, .. } = request;
     let is_whole = Home::of(claim)[0] == Home::Name;
@@ -78,14 +79,14 @@ pub(crate) async fn request_share(cx: &Context, request: Request<'_>) -> Result<
     if leaves_mark {
         request.has_mark.store(true, Ordering::Relaxed);
     }
-    let (statement, values) = if is_whole {
+    let (granting, values) = if is_whole {
         let mark_micros = if leaves_mark { to_micros(2 * MARK_INTERVAL) } else { 0 };
         (&cx.statements.take_over, grant_values(claim, mark_micros.into()))
     } else {
         let limit = u64::from(claim.share().limit());
         (&cx.statements.grant, grant_values(claim, limit.into()))
     };
-    let reply = match run_grant(cx, statement.get(turn), &values).await? {
+    let reply = match run_grant(cx, claim, granting.get(turn), &values).await? {
         Outcome::Done(reply) => reply,
         // The row is busy with other grants, which may leave room for this share.
         Outcome::RowLocked(error) if !is_whole && !cx.logs_statements => return Err(error),
@@ -113,8 +114,7 @@ pub(crate) async fn request_share(cx: &Context, request: Request<'_>) -> Result<
 
     // The request was refused. The first reason that applies decides the answer.
     let Some(name) = &rows.name else {
-        cx.client.run(cx.statements.insert_free.with(&values[..1])).await?;
-        maybe_prune(cx, 1).await;
+        // The new row was pruned at once.
         return Ok(Answer::Busy);
     };
     if name.is_taken() {
@@ -147,10 +147,25 @@ pub(crate) async fn request_share(cx: &Context, request: Request<'_>) -> Result<
     Ok(Answer::Held(obstacle, Contention::new(by, retry_after)))
 }
 
-/// Runs a step that may grant a lease, and repeats it alone if it was merged into one that decided nothing.
-async fn run_grant(cx: &Context, statement: &Statement, values: &[Value]) -> Result<Outcome> {
+/// Requests a lease. If the name has no row, one more step both inserts it and repeats the request. As separate steps,
+/// each would wait behind a whole burst.
+async fn run_grant(cx: &Context, claim: &Claim, granting: &Granting, values: &[Value]) -> Result<Outcome> {
+    let name = row_name_of(claim);
+    let outcome = run_until_decided(cx, &name, &granting.request, values).await?;
+    let Outcome::Done(reply) = &outcome else { return Ok(outcome) };
+    let has_row = reply.rows_of(&name).any(|row| text(row, "role") == Some(Some("name")));
+    if has_row {
+        return Ok(outcome);
+    }
+    let outcome = run_until_decided(cx, &name, &granting.insert_and_request, values).await;
+    maybe_prune(cx, 1).await;
+    outcome
+}
+
+/// Runs a step for this row name, and repeats it alone if it was in a list that left the name undecided.
+async fn run_until_decided(cx: &Context, name: &str, statement: &Statement, values: &[Value]) -> Result<Outcome> {
     match cx.client.try_run(statement.with(values)).await? {
-        Outcome::Done(reply) if reply.rows().any(|row| number(row, "known") == Some(1_u8)) => {
+        Outcome::Done(reply) if reply.rows_of(name).any(|row| number(row, "undecided") == Some(1_u8)) => {
             cx.client.try_run(statement.with(values).alone()).await
         }
         outcome => Ok(outcome),
@@ -160,9 +175,9 @@ async fn run_grant(cx: &Context, statement: &Statement, values: &[Value]) -> Res
 /// Decodes the reply to a statement that changes a name's holders.
 pub(crate) fn read_name_rows(cx: &Context, reply: &Reply, claim: &Claim) -> Result<NameRows> {
     let mut rows = NameRows::default();
-    for found in reply.rows() {
+    for found in reply.rows_of(&row_name_of(claim)) {
         let role = text(found, "role").flatten();
-        // A merged step also returns the shares that it granted to other claims.
+        // A list also returns the shares that it granted to other claims.
         if role == Some("own") && holder(found) != Some(claim.holder()) {
             continue;
         }
@@ -184,11 +199,11 @@ pub(crate) fn read_name_rows(cx: &Context, reply: &Reply, claim: &Claim) -> Resu
 
 /// Removes a name's expired shares. Returns false if fenced transactions keep all of them.
 pub(crate) async fn remove_ended_shares(cx: &Context, claim: &Claim) -> Result<bool> {
-    let step = cx.statements.remove_ended.with(&[row_name_of(claim).into()]);
-    match cx.client.try_run(step).await? {
+    let name = row_name_of(claim);
+    match run_until_decided(cx, &name, &cx.statements.remove_ended, &[name.clone().into()]).await? {
         Outcome::Done(reply) => {
             let has_removed = reply.results.first().is_some_and(|deleted| deleted.affected > 0);
-            let is_none_left = reply.rows().next().is_none();
+            let is_none_left = reply.rows_of(&name).next().is_none();
             Ok(has_removed || is_none_left)
         }
         Outcome::RowLocked(error) => {

@@ -1,64 +1,16 @@
 //! Concurrent requests and releases of a name's shares, which use one transaction.
 
 use std::num::NonZeroU32;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use lock_core::{Attempt, BreakMode, Claim, Contention, FencingToken, LockStore, ReleaseOutcome, Share, Space};
-use lock_mysql::MySqlStore;
-use lock_testkit::{MariaDb, Proxy, eventually};
+use lock_core::{Attempt, BreakMode, Claim, Contention, LockStore, Share, Space};
+use lock_testkit::MariaDb;
 
-use crate::fixture::{LONG_TTL, Table, grant, name, open, request, session};
+use crate::fixture::{LONG_TTL, Table, grant, name, request, session};
 use crate::gate::Gate;
 use crate::scene::{Ending, ONE, Scene, TWO, new_claim, rival_of};
-
-/// A store whose concurrent calls are sent in one message.
-struct Together {
-    store: Arc<MySqlStore>,
-    proxy: Proxy,
-}
-
-impl Together {
-    async fn new(table: &Table) -> Together {
-        let proxy = Proxy::to(table.server.port());
-        let url = format!("mysql://root@127.0.0.1:{}/locks?table={}", proxy.port(), table.name);
-        Together { store: open(&format!("{url}&sslmode=disable&prune_after=0s")).await, proxy }
-    }
-
-    /// Starts the calls while an earlier one occupies the only connection.
-    async fn run<T>(&self, calls: impl Future<Output = T>) -> T {
-        self.proxy.hold_at("order by token");
-        let ahead = name("ahead");
-        let behind = async {
-            eventually("the earlier call", async || self.proxy.is_holding()).await;
-            tokio::join!(calls, async { self.proxy.forward() }).0
-        };
-        tokio::join!(self.store.inspect(&ahead, Space::Locks), behind).1
-    }
-
-    /// Returns the token of each claim that was granted.
-    async fn request(&self, claims: &[Claim]) -> Vec<Option<FencingToken>> {
-        let attempts = self.run(join_all(claims.iter().map(|claim| self.store.request(claim)))).await;
-        attempts.into_iter().map(|attempt| token_of(attempt.unwrap())).collect()
-    }
-
-    async fn count_grants(&self, claims: &[Claim]) -> usize {
-        self.request(claims).await.iter().flatten().count()
-    }
-
-    async fn release(&self, claims: &[Claim]) -> Vec<bool> {
-        let outcomes = self.run(join_all(claims.iter().map(|claim| self.store.release(claim, Duration::ZERO)))).await;
-        outcomes.into_iter().map(|outcome| outcome.unwrap() == ReleaseOutcome::Held).collect()
-    }
-}
-
-fn token_of(attempt: Attempt) -> Option<FencingToken> {
-    match attempt {
-        Attempt::Granted(lease) => lease.token,
-        Attempt::Held(_) => None,
-    }
-}
+use crate::together::{Together, count_statements, token_of};
 
 fn permit(limit: u32) -> Share {
     Share::Permit(NonZeroU32::new(limit).unwrap())
@@ -66,10 +18,6 @@ fn permit(limit: u32) -> Share {
 
 fn rivals_of(claim: &Claim, share: Share, count: usize) -> Vec<Claim> {
     (0..count).map(|_| rival_of(claim, share)).collect()
-}
-
-fn count_statements(server: &MariaDb) -> usize {
-    server.sql("show global status like 'Questions'").split_once('\t').unwrap().1.parse().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
