@@ -23,20 +23,24 @@ fn rivals(claims: &[Claim], share: Share) -> Vec<Claim> {
 /// The size of a burst whose statements are counted.
 const NAMES: usize = 300;
 
-/// Awaits a burst, and checks that it needed fewer statements than names.
-async fn batched<T>(table: &Table, case: &str, burst: impl Future<Output = T>) -> T {
+/// Awaits a burst, and checks that it needed fewer statements than `limit` for each name.
+async fn batched<T>(table: &Table, case: &str, limit: usize, burst: impl Future<Output = T>) -> T {
     let before = count_statements(&table.server);
     let outcome = burst.await;
     let statements = count_statements(&table.server) - before;
-    assert!(statements < NAMES, "{case}: {statements} statements for {NAMES} names");
+    assert!(statements < limit * NAMES, "{case}: {statements} statements for {NAMES} names");
     outcome
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn burst_needs_fewer_statements_than_names() {
+async fn burst_for_different_names_shares_its_statements() {
+    // A request takes at least 15 statements alone. Only a burst's first steps are certain to be sent together, so a
+    // request that needs further steps gets some room.
+    const REPEATED: usize = 5;
     // A dedicated server, because the test counts its statements.
     let table = Table::on(MariaDb::start(&[]).into()).await;
     let together = Together::new(&table).await;
+    together.proxy.delay(Duration::from_millis(10));
     for (case, prefix, share, refused) in [
         ("new readers", "a", Share::Read, Share::Write),
         ("known readers", "a", Share::Read, Share::Write),
@@ -47,19 +51,20 @@ async fn burst_needs_fewer_statements_than_names() {
         ("known permits", "c", TWO, ONE),
     ] {
         let claims = claims_on(prefix, NAMES, share);
-        assert_eq!(batched(&table, case, together.count_grants(&claims)).await, NAMES, "{case}");
-        assert_eq!(batched(&table, case, together.count_grants(&rivals(&claims, refused))).await, 0, "{case}");
+        let limit = if case.starts_with("new") { REPEATED } else { 1 };
+        assert_eq!(batched(&table, case, limit, together.count_grants(&claims)).await, NAMES, "{case}");
+        assert_eq!(batched(&table, case, 1, together.count_grants(&rivals(&claims, refused))).await, 0, "{case}");
         let held: Vec<_> = claims.iter().collect();
-        let renewals = batched(&table, case, renew(&*together.store, &held)).await;
+        let renewals = batched(&table, case, 1, renew(&*together.store, &held)).await;
         assert_eq!(renewals, [RenewalOutcome::HeldFor(LONG_TTL); NAMES], "{case}");
-        assert_eq!(batched(&table, case, together.release(&claims)).await, [true; NAMES], "{case}");
+        assert_eq!(batched(&table, case, 1, together.release(&claims)).await, [true; NAMES], "{case}");
     }
 
     let readers = claims_on("a", NAMES, Share::Read);
     assert_eq!(together.count_grants(&readers).await, NAMES);
     table.server.sql(&format!("update {}_shares set expires_at = '2000-01-01'", table.name));
     let writers = rivals(&readers, Share::Write);
-    assert_eq!(batched(&table, "after expired readers", together.count_grants(&writers)).await, NAMES);
+    assert_eq!(batched(&table, "after expired readers", REPEATED, together.count_grants(&writers)).await, NAMES);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -143,7 +148,10 @@ async fn each_semaphore_has_its_own_room() {
     let scene = Scene::new().await;
     let together = Together::new(&scene.table).await;
     let [one, two, half_full] = [new_claim(ONE, "empty"), new_claim(TWO, "empty"), new_claim(TWO, "half full")];
-    grant(&*scene.store, &half_full).await;
+    for claim in [&one, &two, &half_full] {
+        grant(&*scene.store, claim).await;
+    }
+    together.release(&[one.clone(), two.clone()]).await;
     let round = || [&two, &one, &half_full].map(|claim| rival_of(claim, claim.share()));
     let claims = [round(), round(), round()].concat();
     let granted: Vec<_> = together.request(&claims).await.iter().map(Option::is_some).collect();

@@ -13,7 +13,7 @@ use crate::fixture::{Table, name, open};
 /// A store whose concurrent calls are sent in one message.
 pub(crate) struct Together {
     pub(crate) store: Arc<MySqlStore>,
-    proxy: Proxy,
+    pub(crate) proxy: Proxy,
 }
 
 impl Together {
