@@ -81,10 +81,11 @@ fn is_unsupported(error: &sqlx::Error) -> bool {
 }
 
 /// The error of a step.
+#[derive(Clone)]
 pub(crate) struct StepError {
     pub(crate) error: Error,
     /// A batch may have failed because of one of its entries, and was rolled back.
-    may_concern_one_entry: bool,
+    pub(crate) may_concern_one_entry: bool,
     /// The server will not run this statement, as opposed to having been interrupted.
     pub(crate) is_refusal: bool,
 }
@@ -101,16 +102,16 @@ impl StepError {
         Vec::new()
     }
 
-    pub(crate) fn classify(server: &str, action: &str, error: sqlx::Error) -> StepError {
+    pub(crate) fn classify(server: &str, action: &str, error: &sqlx::Error) -> StepError {
         // A lock timeout, a statement timeout, an invalid value, or a violated constraint.
         let of_one =
             |sqlstate: String| ["55P03", "57014"].contains(&&*sqlstate) || ["22", "23", "P0"].contains(&&sqlstate[..2]);
         let may_concern_one_entry =
-            sqlstate(&error).filter(|sqlstate| sqlstate.is_ascii() && sqlstate.len() == 5).is_some_and(of_one);
+            sqlstate(error).filter(|sqlstate| sqlstate.is_ascii() && sqlstate.len() == 5).is_some_and(of_one);
         // A broken connection, a conflict, a lack of resources, a lock timeout, or a cancellation or shutdown.
         let is_passing =
             |sqlstate: &str| ["08", "40", "53", "55P03", "57"].iter().any(|start| sqlstate.starts_with(start));
-        let is_refusal = sqlstate(&error).is_some_and(|sqlstate| !is_passing(&sqlstate));
+        let is_refusal = sqlstate(error).is_some_and(|sqlstate| !is_passing(&sqlstate));
         StepError { error: classify(server, action, error), may_concern_one_entry, is_refusal }
     }
 }
@@ -135,10 +136,10 @@ pub(crate) fn is_serialization_conflict(error: &sqlx::Error) -> bool {
 
 /// Classifies a statement's error. An error from the server means that nothing was changed, unless the server was
 /// shutting down.
-pub(crate) fn classify(server: &str, action: &str, error: sqlx::Error) -> Error {
-    let Some(sqlstate) = sqlstate(&error) else { return connection_broke(server, action, &error) };
+pub(crate) fn classify(server: &str, action: &str, error: &sqlx::Error) -> Error {
+    let Some(sqlstate) = sqlstate(error) else { return connection_broke(server, action, error) };
     let refuse = |kind, what: &str| {
-        Error::refused(kind, format!("{server}: {action}: {what} ({sqlstate})")).with_source(message(&error))
+        Error::refused(kind, format!("{server}: {action}: {what} ({sqlstate})")).with_source(message(error))
     };
     match sqlstate.as_str() {
         "42501" => {
@@ -162,16 +163,16 @@ pub(crate) fn classify(server: &str, action: &str, error: sqlx::Error) -> Error 
             ErrorKind::Unavailable,
             "the server's lock table is full (see max_locks_per_transaction), or it is out of memory",
         ),
-        _ if is_stale_statement(&error) => refuse(ErrorKind::Unavailable, "a prepared statement is no longer valid"),
+        _ if is_stale_statement(error) => refuse(ErrorKind::Unavailable, "a prepared statement is no longer valid"),
         // The cause makes it final for a store that is opening.
-        _ if is_unsupported(&error) => {
-            rejected(unlisted_kind(&error), server, action, &sqlstate, &error).with_cause(Cause::UnknownAnswer)
+        _ if is_unsupported(error) => {
+            rejected(unlisted_kind(error), server, action, &sqlstate, error).with_cause(Cause::UnknownAnswer)
         }
         sqlstate if ["57P", "08", "XX", "58"].iter().any(|class| sqlstate.starts_with(class)) => {
-            connection_closed(server, action, sqlstate, &error)
+            connection_closed(server, action, sqlstate, error)
         }
         sqlstate if sqlstate.starts_with("53") => refuse(ErrorKind::Unavailable, "the server is out of resources"),
-        _ => refuse(unlisted_kind(&error), UNKNOWN_ANSWER).with_cause(Cause::UnknownAnswer),
+        _ => refuse(unlisted_kind(error), UNKNOWN_ANSWER).with_cause(Cause::UnknownAnswer),
     }
 }
 
@@ -257,6 +258,12 @@ pub(crate) fn row_locked(server: &str, action: &str) -> Error {
 pub(crate) fn runtime_ended() -> Error {
     let text = "postgres: the calling runtime shut down; the outcome is unknown";
     Error::new(ErrorKind::Unavailable, Effect::Unknown, text)
+}
+
+/// The error of a call whose task has ended without a reply.
+pub(crate) fn interrupted(effect: Effect) -> Error {
+    let outcome = if effect == Effect::None { "nothing was sent" } else { "the outcome is unknown" };
+    Error::new(ErrorKind::Unavailable, effect, format!("postgres: the call was interrupted; {outcome}"))
 }
 
 /// The error of a resent statement that found nothing, although its first attempt may have taken effect.

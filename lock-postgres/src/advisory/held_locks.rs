@@ -291,7 +291,7 @@ impl HeldLocks {
                     let text = format!("{server}: the server is no longer the primary");
                     Err(StepError::from(Error::new(ErrorKind::Unavailable, Effect::Unknown, text)))
                 }
-                Ok(Err(failed)) => Err(StepError::classify(&server, statement.action, failed)),
+                Ok(Err(failed)) => Err(StepError::classify(&server, statement.action, &failed)),
                 Err(_) => {
                     let what = format_args!("{server}: {}", statement.action);
                     Err(StepError::from(Error::no_answer(what, self.limit, Effect::Unknown)))

@@ -1,54 +1,61 @@
-//! [`Calls`]: sends the concurrent calls of each [batched](crate::layout::batched) statement together.
+//! [`Calls`]: sends the concurrent calls of all [batched](crate::layout::batched) statements together.
+//!
+//! While calls wait, exactly one task waits for a connection. Only when it has one does it take a message from the
+//! queue, so a call never misses a message because it arrived during that wait. If calls remain, or when the next one
+//! arrives, another task starts to wait.
+//!
+//! These tasks run on the background runtime. So a cancelled caller aborts nothing, and a caller that is not polled
+//! does not keep what may be the only connection.
 
-use std::collections::HashMap;
+use std::borrow::Cow;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use lock_core::Result;
-use lock_core::kit::{PendingOp, locked};
+use lock_core::kit::{locked, reply_channel};
+use lock_core::runtime::background;
+use lock_core::{Error, Result};
+use lock_sql::spawn_on;
+use tokio::runtime::Handle;
 use tokio::time::sleep;
 
-use crate::client::batch::{Batches, split_by_size};
-use crate::client::pool::{Pool, PooledConnection, RunStatement as _};
+use crate::client::call_queue::{Batch, Call, CallQueue};
+use crate::client::execution::{Outcome, Taken, run_steps};
+use crate::client::message::Step;
+use crate::client::pool::{Pool, PooledConnection};
 use crate::client::reply::Reply;
-use crate::error::{self, StepError};
+use crate::error;
 use crate::layout::batched::to_arrays;
-use crate::layout::statement::{Form, Statement, Value};
+use crate::layout::statement::{Statement, Value};
 
 /// The calls that wait to be sent.
-///
-/// Each statement has separate batches, which take turns on the connections. So a burst of permits delays the handover
-/// of a lock by a round trip, and not until the burst has ended.
 pub(super) struct Calls {
     pool: Arc<Pool>,
-    connections: usize,
-    /// The key is the address of the statement's SQL, which lives as long as the store.
-    by_statement: Mutex<HashMap<usize, Arc<Batches<Call, Reply>>>>,
+    runtime: Handle,
+    state: Mutex<State>,
 }
 
-struct Call {
-    statement: Statement,
-    values: Vec<Value>,
-    /// It has found its row locked before, so it would probably block the connection if it waited for it.
-    is_repeated: bool,
+#[derive(Default)]
+struct State {
+    queue: CallQueue,
+    /// A [`Sender`] exists.
+    has_sender: bool,
 }
-
-type PendingCall = PendingOp<Call, Reply>;
 
 impl Calls {
-    pub(super) fn new(pool: Arc<Pool>, connections: usize) -> Calls {
-        Calls { pool, connections, by_statement: Mutex::default() }
+    pub(super) fn new(pool: Arc<Pool>) -> Result<Arc<Calls>> {
+        Ok(Arc::new(Calls { pool, runtime: background()?, state: Mutex::default() }))
     }
 
     /// Makes one call, and repeats it while its row is locked.
-    pub(super) async fn run(&self, statement: &Statement, values: &[Value]) -> Result<Reply> {
-        let batches = self.batches_of(statement);
+    pub(super) async fn run(self: &Arc<Self>, statement: &Statement, values: &[Value]) -> Result<Reply> {
         let mut pauses = locked_row_pauses();
         let mut is_repeated = false;
         let mut was_resent = false;
         loop {
-            let call = Call { statement: statement.clone(), values: values.to_vec(), is_repeated };
-            let mut reply = batches.run(call).await?;
+            let (sender, receiver) = reply_channel();
+            let values = values.to_vec();
+            self.update(|state| state.queue.push(statement, values, is_repeated, sender));
+            let mut reply = receiver.recv(error::interrupted).await?;
             // The copy that was sent first may be what had locked the row.
             was_resent |= reply.was_resent;
             reply.was_resent = was_resent;
@@ -61,9 +68,48 @@ impl Calls {
         }
     }
 
-    fn batches_of(&self, statement: &Statement) -> Arc<Batches<Call, Reply>> {
-        let new = || Batches::new(self.connections, &Arc::downgrade(&self.pool), execute);
-        locked(&self.by_statement).entry(statement.sql.as_ptr().addr()).or_insert_with(new).clone()
+    /// Changes the state, and then starts a sender if calls wait without one.
+    fn update<T>(self: &Arc<Self>, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = locked(&self.state);
+        let output = change(&mut state);
+        if state.has_sender || state.queue.is_empty() {
+            return output;
+        }
+        state.has_sender = true;
+        // A runtime that has ended drops the sender at once, which locks the state.
+        drop(state);
+        let sender = Sender { calls: self.clone(), failing: u64::MAX, error: None };
+        spawn_on(&self.runtime, Box::pin(sender.run()));
+        output
+    }
+
+    /// Sends one message, and answers its calls or returns them to the queue.
+    async fn send(self: &Arc<Self>, pooled: &mut PooledConnection, taken: Taken, mut batches: Vec<Batch>) {
+        for call in batches.iter_mut().flat_map(|batch| &mut batch.entries).flatten() {
+            call.reply.set_sent();
+        }
+        let is_alone = batches.len() == 1;
+        let steps: Vec<_> = batches.iter().map(|batch| step_of(batch, is_alone)).collect();
+        let outcomes = run_steps(pooled, taken, &steps).await;
+        let mut to_repeat = Vec::new();
+        let mut not_run = Vec::new();
+        for (mut batch, outcome) in batches.into_iter().zip(outcomes) {
+            match outcome {
+                Outcome::Answered(reply) => to_repeat.push(answer(batch, reply)),
+                Outcome::Failed(failed) if failed.may_concern_one_entry && batch.entries.len() > 1 => {
+                    batch.halve();
+                    to_repeat.push(batch);
+                }
+                Outcome::Failed(failed) => reject(batch.entries.into_iter().flatten(), &failed.error),
+                Outcome::NotRun => not_run.push(batch),
+            }
+        }
+        self.update(|state| {
+            for batch in to_repeat {
+                state.queue.put_back(batch);
+            }
+            state.queue.put_first(not_run);
+        });
     }
 }
 
@@ -73,65 +119,107 @@ impl std::fmt::Debug for Calls {
     }
 }
 
+/// The right to take the next message. Dropping it passes that right on, also after a panic in a login hook.
+struct Sender {
+    calls: Arc<Calls>,
+    /// The calls among this many arrivals fail when it is dropped. Later ones get a new attempt to connect.
+    failing: u64,
+    /// Why they fail.
+    error: Option<Error>,
+}
+
+impl Sender {
+    async fn run(mut self) {
+        let calls = self.calls.clone();
+        self.failing = locked(&calls.state).queue.arrivals();
+        match self.take_message().await {
+            Ok((mut pooled, taken, batches)) => {
+                self.failing = 0;
+                drop(self);
+                if batches.is_empty() {
+                    pooled.put_back(taken.connection);
+                } else {
+                    calls.send(&mut pooled, taken, batches).await;
+                }
+            }
+            Err(error) => self.error = Some(error),
+        }
+    }
+
+    /// Waits for a connection, and then takes the batches that are due.
+    async fn take_message(&self) -> Result<(PooledConnection, Taken, Vec<Batch>)> {
+        let Calls { pool, state, .. } = &*self.calls;
+        // The pool's check of an idle connection would delay the next holder.
+        let has_handover = locked(state).queue.has_handover();
+        let mut pooled = if has_handover { pool.acquire_unchecked().await? } else { pool.acquire().await? };
+        let taken = Taken::from_pool(&mut pooled).await?;
+        // If a check of the primary is due, a handover can make it in the same round trip.
+        let carrier = locked(state).queue.take_single(|statement, values| taken.may_check_with(statement, values));
+        if let Some(batch) = carrier {
+            return Ok((pooled, taken, vec![batch]));
+        }
+        let taken = taken.checked(&mut pooled).await?;
+        let batches = locked(state).queue.take_message();
+        Ok((pooled, taken, batches))
+    }
+}
+
+impl Drop for Sender {
+    fn drop(&mut self) {
+        let failed = self.calls.update(|state| {
+            state.has_sender = false;
+            if self.failing == 0 { Vec::new() } else { state.queue.remove_first(self.failing) }
+        });
+        // Without an error, the callers learn that they were interrupted.
+        if let Some(error) = &self.error {
+            reject(failed, error);
+        }
+    }
+}
+
 /// The pauses between attempts to change a locked row, one second in total. The first are short, because the store's
 /// own statements lock a row only briefly.
 pub(crate) fn locked_row_pauses() -> impl Iterator<Item = Duration> + Send {
     (1..=20).map(|tried| Duration::from_micros(350 * tried * tried))
 }
 
-/// Sends calls of one statement, in as few parts as their keys and sizes allow.
-async fn execute(pool: Arc<Pool>, batch: Vec<PendingCall>) {
-    let statement = batch[0].op.statement.clone();
-    let key = statement.batch_form().key;
-    let mut parts = Vec::new();
-    for distinct in PendingOp::split_by_key(batch, |call| key.of(&call.values)) {
-        parts.extend(split_by_size(distinct, |pending| pending.op.values.iter().map(Value::size).sum()));
+/// Chooses the statement's form. The single form is cheaper, but may wait for a row, which would delay the other
+/// batches of its message.
+fn step_of(batch: &Batch, is_alone: bool) -> Step<'_> {
+    if is_alone
+        && let [only] = &batch.entries[..]
+        && !only[0].is_repeated
+    {
+        return Step { statement: &batch.statement, values: Cow::Borrowed(&only[0].values) };
     }
-    parts.reverse();
-    while let Some(mut part) = parts.pop() {
-        // Acquired for each part, so that other statements get their turn in between. A release skips the pool's
-        // check, which would delay the next holder, and checks the connection itself.
-        let acquired =
-            if statement.form == Form::Release { pool.acquire_unchecked().await } else { pool.acquire().await };
-        let mut connection = match acquired {
-            Ok(connection) => connection,
-            Err(error) => return PendingOp::reject_all(parts.into_iter().flatten().chain(part), &error),
-        };
-        part.retain(|pending| pending.reply.is_wanted());
-        if part.is_empty() {
-            continue;
-        }
-        match send(&mut connection, &statement, &part).await {
-            Ok(replies) => {
-                let mut postponed = Vec::new();
-                for (pending, reply) in part.into_iter().zip(replies) {
-                    if reply.is_postponed() {
-                        postponed.push(pending);
-                    } else {
-                        pending.reply.send(Ok(reply));
-                    }
-                }
-                if !postponed.is_empty() {
-                    parts.push(postponed);
-                }
-            }
-            Err(failed) => PendingOp::reject_all(failed.bisect(part, &mut parts), &failed.error),
-        }
-    }
+    let arrays = to_arrays(batch.entries.iter().map(|calls| calls[0].values.as_slice()));
+    Step { statement: &batch.statement.batch_form().statement, values: Cow::Owned(arrays) }
 }
 
-/// Runs the statement once, and returns the reply to each call.
-async fn send(
-    connection: &mut PooledConnection,
-    statement: &Statement,
-    calls: &[PendingCall],
-) -> Result<Vec<Reply>, StepError> {
-    if let [only] = calls
-        && !only.op.is_repeated
-    {
-        return Ok(vec![connection.run(statement, &only.op.values).await?]);
+/// Gives each call its rows of the reply. Returns the calls that the statement has postponed.
+fn answer(batch: Batch, reply: Reply) -> Batch {
+    let Batch { statement, entries } = batch;
+    let mut postponed = Vec::new();
+    match reply.split_by_entry(entries.len()) {
+        Ok(replies) => {
+            for (calls, reply) in entries.into_iter().zip(replies) {
+                if reply.is_postponed() {
+                    postponed.push(calls);
+                    continue;
+                }
+                let copies = std::iter::repeat_n(reply, calls.len());
+                for (call, copy) in calls.into_iter().zip(copies) {
+                    call.reply.send(Ok(copy));
+                }
+            }
+        }
+        Err(error) => reject(entries.into_iter().flatten(), &error),
     }
-    let arrays = to_arrays(calls.iter().map(|pending| pending.op.values.as_slice()));
-    let reply = connection.run(&statement.batch_form().statement, &arrays).await?;
-    Ok(reply.split_by_entry(calls.len())?)
+    Batch { statement, entries: postponed }
+}
+
+fn reject(calls: impl IntoIterator<Item = Call>, error: &Error) {
+    for call in calls {
+        call.reply.send(Err(error.clone()));
+    }
 }

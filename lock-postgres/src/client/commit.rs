@@ -35,19 +35,43 @@ pub(crate) async fn confirm_commit(
     statement: &Statement,
     deadline: Instant,
 ) -> Result<()> {
+    let Some(barrier) = &statement.barrier else { return Ok(()) };
+    let confirmed = wait_for_commits(connection, kind, barrier, deadline).await;
+    confirmed.map_err(|cause| cause.error(&connection.server, statement.action))
+}
+
+/// Like [`confirm_commit`], for all statements that the connection has run so far.
+pub(super) async fn wait_for_commits(
+    connection: &mut Connection,
+    kind: ConnectionKind,
+    barrier: &Arc<str>,
+    deadline: Instant,
+) -> Result<(), Unconfirmed> {
     if !connection.backend.check.state.has_synchronous_standby {
         return Ok(());
     }
-    let Some(barrier) = &statement.barrier else { return Ok(()) };
-    let confirmed = timeout_at(deadline, wait_for_standbys(connection, kind, barrier)).await;
-    let unconfirmed = |kind| {
-        let text = "the synchronous standby did not confirm the commit; the outcome is unknown";
-        Error::new(kind, Effect::Unknown, format!("{}: {}: {text}", connection.server, statement.action))
-    };
-    match confirmed {
-        Ok(Ok(())) => Ok(()),
-        Ok(Err(failed)) => Err(unconfirmed(ErrorKind::Unavailable).with_source(failed.to_string())),
-        Err(_) => Err(unconfirmed(ErrorKind::TimedOut)),
+    match timeout_at(deadline, wait_for_standbys(connection, kind, barrier)).await {
+        Ok(confirmed) => confirmed.map_err(Unconfirmed::Failed),
+        Err(_) => Err(Unconfirmed::TimedOut),
+    }
+}
+
+/// Why the standbys may lack a commit.
+pub(super) enum Unconfirmed {
+    Failed(sqlx::Error),
+    TimedOut,
+}
+
+impl Unconfirmed {
+    pub(super) fn error(&self, server: &str, action: &str) -> Error {
+        let text =
+            format!("{server}: {action}: the synchronous standby did not confirm the commit; the outcome is unknown");
+        match self {
+            Unconfirmed::Failed(failed) => {
+                Error::new(ErrorKind::Unavailable, Effect::Unknown, text).with_source(failed.to_string())
+            }
+            Unconfirmed::TimedOut => Error::new(ErrorKind::TimedOut, Effect::Unknown, text),
+        }
     }
 }
 

@@ -11,7 +11,8 @@ use tokio::time::Instant;
 
 use crate::client::abandoned;
 use crate::client::failover::{CurrentPrimary, PrimaryCheck};
-use crate::client::socket::Socket;
+use crate::client::message::{Prepared, Progress, SharedMessage, Step};
+use crate::client::socket::{Results, Socket};
 use crate::client::tls::Endpoint;
 use crate::config::Mode;
 use crate::error;
@@ -45,6 +46,8 @@ pub(crate) struct Connection {
 pub(crate) struct Backend {
     pub(crate) check: PrimaryCheck,
     checked: Instant,
+    /// When a statement last succeeded.
+    answered: Instant,
     /// The start of each message through a pooler.
     preamble: String,
     /// The condition that finds this backend in `pg_stat_activity`.
@@ -52,13 +55,25 @@ pub(crate) struct Backend {
     is_busy: bool,
     /// The statements that it has run. `None` if each is prepared at its first use.
     used: Option<HashSet<Arc<str>>>,
+    /// The statements that it has prepared for shared messages.
+    prepared: Prepared,
 }
 
 impl Backend {
     pub(crate) fn new(check: PrimaryCheck, preamble: String, condition: String, mode: Mode) -> Backend {
         // The statements for advisory locks are not written to take literals.
         let used = (mode == Mode::Rows).then(HashSet::new);
-        Backend { check, checked: Instant::now(), preamble, condition, is_busy: false, used }
+        let now = Instant::now();
+        Backend {
+            check,
+            checked: now,
+            answered: now,
+            preamble,
+            condition,
+            is_busy: false,
+            used,
+            prepared: Prepared::new(),
+        }
     }
 
     /// Notes a use of the statement, and returns true if it is to be prepared.
@@ -89,6 +104,10 @@ impl Drop for Backend {
 
 /// The minimum interval between checks that a connection's server is still the primary.
 const PRIMARY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A grant checks a connection in advance if it was silent for this long. Unlike a release, it is not sent again if the
+/// connection turns out to be broken. A waiter refreshes its queue entry more often than this.
+const MAX_SILENCE_BEFORE_GRANT: Duration = Duration::from_secs(4);
 
 /// The search path of all statements. It excludes the user's schemas, whose functions or operators could shadow
 /// built-in ones such as the clock. The temporary schema, which is otherwise searched first, comes last.
@@ -163,9 +182,13 @@ impl Connection {
 
     /// Returns true if [`run`](Connection::run) makes a check that is due, so that none has to precede it.
     pub(crate) fn checks_with(&self, statement: &Statement, values: &[Value]) -> bool {
-        let Backend { check, checked, .. } = &self.backend;
-        let is_handover = matches!(statement.form, Form::Handover | Form::Release);
-        let is_due = is_handover && checked.elapsed() >= PRIMARY_CHECK_INTERVAL;
+        let Backend { check, checked, answered, .. } = &self.backend;
+        let may_skip_ping = match statement.form {
+            Form::Release => true,
+            Form::Handover => answered.elapsed() < MAX_SILENCE_BEFORE_GRANT,
+            Form::Single | Form::Unprepared => false,
+        };
+        let is_due = may_skip_ping && checked.elapsed() >= PRIMARY_CHECK_INTERVAL;
         is_due && check.read_only.is_none() && values.iter().all(Value::is_small)
     }
 
@@ -209,14 +232,39 @@ impl Connection {
                 }
                 ConnectionKind::Direct => self.client.send(statement.inlined(values).into(), None).await,
                 ConnectionKind::Pooled => {
-                    // One message is one transaction, and one transaction is on one server connection.
+                    // This message is one transaction, and one transaction is on one server connection.
                     // The settings are local to it.
                     let text = format!("{}; {}", self.backend.preamble, statement.inlined(values));
                     self.client.send(text.into(), None).await
                 }
             };
             self.backend.is_busy = false;
+            if rows.is_ok() {
+                self.backend.answered = Instant::now();
+            }
             rows
         })
+    }
+
+    /// Runs the steps in one message, without a time limit. Several steps must all be batch forms, and start only
+    /// within the `window`.
+    pub(super) async fn run_steps(&mut self, kind: ConnectionKind, steps: &[Step<'_>], window: Duration) -> Progress {
+        if let [only] = steps {
+            return match self.run(kind, only.statement, &only.values).await {
+                Ok(rows) => Progress { ended: vec![Some(rows)], ..Progress::default() },
+                Err(failure) => Progress { failure: Some(failure), ..Progress::default() },
+            };
+        }
+        let message = match kind {
+            ConnectionKind::Direct => SharedMessage::direct(steps, window, &self.backend.prepared),
+            ConnectionKind::Pooled => SharedMessage::pooled(steps, window, &self.backend.preamble),
+        };
+        self.backend.is_busy = true;
+        let Results { completed, failure } = self.client.exchange(message.text.clone(), None).await;
+        self.backend.is_busy = false;
+        if failure.is_none() {
+            self.backend.answered = Instant::now();
+        }
+        message.read(completed, failure, &mut self.backend.prepared)
     }
 }

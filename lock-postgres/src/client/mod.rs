@@ -1,14 +1,16 @@
 //! Connections to the primary. This layer knows nothing about locks.
 
 mod abandoned;
-pub(crate) mod batch;
+mod call_queue;
 pub(crate) mod calls;
 pub(crate) mod commit;
 pub(crate) mod connect;
 pub(crate) mod connection;
+mod execution;
 pub(crate) mod failover;
 pub(crate) mod lender;
 mod login;
+mod message;
 pub(crate) mod pool;
 pub(crate) mod reply;
 pub(crate) mod socket;
@@ -20,7 +22,7 @@ pub(crate) mod watch;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::kit::{Connector as _, PendingOp, opening_error};
+use lock_core::kit::{Connector as _, opening_error};
 use lock_core::runtime::background;
 use lock_core::{Effect, Error, Result};
 use lock_sql::{BoxFuture, Pools, Usage, check_pool_size, in_background, shared_pools, spawn_on};
@@ -31,14 +33,13 @@ use tokio::time::timeout;
 use crate::client::calls::Calls;
 use crate::client::connect::connect_first;
 use crate::client::connection::{Connection, ConnectionKind};
+use crate::client::execution::{RunStatement as _, take_primary};
 use crate::client::login::Logins;
-use crate::client::pool::{Pool, PooledConnection, PrimaryConnector, RunStatement as _, take_primary};
+use crate::client::pool::{Pool, PooledConnection, PrimaryConnector};
 use crate::client::reply::Reply;
 use crate::config::{PostgresConfig, libpq};
 use crate::error::{self, StepError};
 use crate::layout::statement::{Statement, Value};
-
-type Batch<Op, R> = Vec<PendingOp<Op, R>>;
 
 /// The connections to the primary, which all runtimes share. Only tasks on the background runtime use them. Renewals
 /// take priority over other statements.
@@ -47,7 +48,7 @@ pub(crate) struct Client {
     connector: PrimaryConnector,
     pub(crate) pool: Arc<Pool>,
     pub(crate) usage: Usage,
-    calls: Calls,
+    calls: Arc<Calls>,
 }
 
 impl Client {
@@ -72,7 +73,7 @@ impl Client {
 
     fn new(pools: &Pools<PrimaryConnector>, connector: PrimaryConnector) -> Result<Client> {
         let pool = pools.get()?;
-        let calls = Calls::new(pool.clone(), connector.config.connections);
+        let calls = Calls::new(pool.clone())?;
         Ok(Client { usage: Usage::new(&pool)?, pool, connector, calls })
     }
 
@@ -108,25 +109,18 @@ impl Client {
         self.connector.lender.is_some()
     }
 
-    /// Like [`Pool::acquire`]. Call it, and its variant below, on the background runtime.
+    /// Like [`Pool::acquire`]. Call it on the background runtime.
     pub(crate) fn acquire(&self) -> BoxFuture<'_, Result<PooledConnection>> {
         Box::pin(self.pool.acquire())
     }
 
-    pub(crate) fn acquire_for<Op: Send + 'static, R: Send + 'static>(
-        &self,
-        batch: Batch<Op, R>,
-    ) -> BoxFuture<'_, Option<(PooledConnection, Batch<Op, R>)>> {
-        Box::pin(self.pool.acquire_for(batch))
-    }
-
     /// Permanently removes a connection from the pool. Call it on the background runtime.
     pub(crate) fn detach(&self) -> BoxFuture<'_, Result<Connection>> {
-        Box::pin(async move { Ok(take_primary(&mut self.acquire().await?).await?.0) })
+        Box::pin(async move { Ok(take_primary(&mut self.acquire().await?).await?) })
     }
 
     /// Runs one statement in a task, so that an unpolled caller cannot keep what may be the only connection. The
-    /// statement is not sent if the caller is cancelled first. The calls of a batched statement are sent together.
+    /// statement is not sent if the caller is cancelled first. The calls of batched statements are sent together.
     pub(crate) fn run<'a>(
         &'a self,
         statement: &'a Statement,
@@ -174,7 +168,7 @@ impl Client {
             let sql = format!("set transaction isolation level read committed; {sql}");
             match timeout(limit, connection.client.send(sql.into(), None)).await {
                 Ok(Ok(_)) => Ok(()),
-                Ok(Err(failed)) => Err(opening_error(error::classify(&connection.server, action, failed))),
+                Ok(Err(failed)) => Err(opening_error(error::classify(&connection.server, action, &failed))),
                 Err(_) => {
                     Err(Error::no_answer(format_args!("{}: {action}", connection.server), limit, Effect::Unknown))
                 }
@@ -192,7 +186,7 @@ impl Client {
             let mut connection = connector.connect().await?;
             match timeout(limit, connection.client.fetch_one(format!("show {name}").into())).await {
                 Ok(row) => {
-                    row.and_then(|row| row.try_get(0)).map_err(|e| error::classify(&connection.server, action, e))
+                    row.and_then(|row| row.try_get(0)).map_err(|e| error::classify(&connection.server, action, &e))
                 }
                 Err(_) => Err(Error::no_answer(format_args!("{}: {action}", connection.server), limit, Effect::None)),
             }

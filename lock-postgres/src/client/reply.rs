@@ -12,8 +12,10 @@ use crate::error;
 use crate::layout::statement::Statement;
 
 /// The reply to a statement.
+#[derive(Clone)]
 pub(crate) struct Reply {
-    pub(crate) rows: Vec<PgRow>,
+    /// Shared, because one row can answer several calls.
+    pub(crate) rows: Vec<Arc<PgRow>>,
     pub(crate) system: Arc<str>,
     pub(crate) server: Arc<str>,
     pub(super) action: &'static str,
@@ -28,17 +30,22 @@ impl Reply {
         let system = connection.system.clone();
         let server = connection.server.clone();
         let may_be_unconfirmed = statement.barrier.is_none() && connection.backend.check.state.has_synchronous_standby;
+        let rows = rows.into_iter().map(Arc::new).collect();
         Reply { rows, system, server, action: statement.action, was_resent: false, may_be_unconfirmed }
     }
 
     /// Divides the reply to `N` statements, each of which returns one row.
     pub(crate) fn split<const N: usize>(mut self) -> Result<[Reply; N]> {
-        let rows: [PgRow; N] = std::mem::take(&mut self.rows).try_into().map_err(|_| self.unexpected())?;
+        let rows: [Arc<PgRow>; N] = std::mem::take(&mut self.rows).try_into().map_err(|_| self.unexpected())?;
         Ok(rows.map(|row| self.with_rows(vec![row])))
     }
 
     /// Divides the reply to a batch among its `count` calls.
     pub(super) fn split_by_entry(mut self, count: usize) -> Result<Vec<Reply>> {
+        if count == 1 {
+            // A single form need not number its rows.
+            return Ok(vec![self]);
+        }
         let mut replies: Vec<_> = (0..count).map(|_| self.with_rows(Vec::new())).collect();
         for row in std::mem::take(&mut self.rows) {
             replies[self.entry(&row, count)?].rows.push(row);
@@ -46,7 +53,7 @@ impl Reply {
         Ok(replies)
     }
 
-    fn with_rows(&self, rows: Vec<PgRow>) -> Reply {
+    fn with_rows(&self, rows: Vec<Arc<PgRow>>) -> Reply {
         Reply { rows, system: self.system.clone(), server: self.server.clone(), ..*self }
     }
 
@@ -66,7 +73,7 @@ impl Reply {
 
     /// The first row, which must exist.
     pub(crate) fn first(&self) -> Result<&PgRow> {
-        self.rows.first().ok_or_else(|| self.unexpected())
+        self.rows.first().map(Arc::as_ref).ok_or_else(|| self.unexpected())
     }
 
     pub(crate) fn get<'r, T: sqlx::Decode<'r, sqlx::Postgres> + sqlx::Type<sqlx::Postgres>>(
@@ -93,7 +100,7 @@ impl Response for Reply {
     type Row = PgRow;
 
     fn rows(&self) -> impl Iterator<Item = &PgRow> {
-        self.rows.iter()
+        self.rows.iter().map(Arc::as_ref)
     }
 
     fn text<'r>(&self, row: &'r PgRow, column: &str) -> Option<&'r str> {

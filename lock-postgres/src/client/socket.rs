@@ -3,10 +3,12 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 
+use futures_util::TryStreamExt as _;
 use lock_sql::BoxFuture;
 use sqlx::pool::PoolConnection;
-use sqlx::postgres::{PgListener, PgRow};
-use sqlx::{Acquire as _, AssertSqlSafe, PgConnection, Postgres};
+use sqlx::postgres::{PgArguments, PgListener, PgRow};
+use sqlx::query::Query;
+use sqlx::{Acquire as _, AssertSqlSafe, Either, Executor as _, PgConnection, Postgres};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Mutex, watch};
 
@@ -45,11 +47,16 @@ impl Socket {
         sql: Arc<str>,
         values: Option<&'a [Value]>,
     ) -> BoxFuture<'a, sqlx::Result<Vec<PgRow>>> {
+        Box::pin(async move { self.exchange(sql, values).await.into_rows() })
+    }
+
+    /// Like [`send`](Socket::send), but keeps the results of the statements apart.
+    pub(crate) fn exchange<'a>(&'a mut self, sql: Arc<str>, values: Option<&'a [Value]>) -> BoxFuture<'a, Results> {
         Box::pin(async move {
             let sql = for_primary(sql);
             match self {
-                Socket::Plain(connection) => send(connection, sql, values).await,
-                Socket::Listening(listener) => listener.send(sql, values).await,
+                Socket::Plain(connection) => exchange(connection, sql, values).await,
+                Socket::Listening(listener) => listener.exchange(sql, values).await.unwrap_or_else(Results::failed),
             }
         })
     }
@@ -73,8 +80,45 @@ impl Drop for Socket {
     }
 }
 
-async fn send(connection: &mut PgConnection, sql: Arc<str>, values: Option<&[Value]>) -> sqlx::Result<Vec<PgRow>> {
-    let Some(values) = values else { return sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(connection).await };
+/// The server's reply to a message.
+pub(crate) struct Results {
+    /// The rows of each statement that it has completed.
+    pub(crate) completed: Vec<Vec<PgRow>>,
+    /// The error that ended the message.
+    pub(crate) failure: Option<sqlx::Error>,
+}
+
+impl Results {
+    fn failed(failure: sqlx::Error) -> Results {
+        Results { completed: Vec::new(), failure: Some(failure) }
+    }
+
+    fn into_rows(self) -> sqlx::Result<Vec<PgRow>> {
+        match self.failure {
+            Some(failure) => Err(failure),
+            None => Ok(self.completed.into_iter().flatten().collect()),
+        }
+    }
+}
+
+async fn exchange(connection: &mut PgConnection, sql: Arc<str>, values: Option<&[Value]>) -> Results {
+    let mut replies = match values {
+        Some(values) => connection.fetch_many(bind(sql, values)),
+        None => connection.fetch_many(sqlx::raw_sql(AssertSqlSafe(sql))),
+    };
+    let mut completed = Vec::new();
+    let mut rows = Vec::new();
+    loop {
+        match replies.try_next().await {
+            Ok(Some(Either::Right(row))) => rows.push(row),
+            Ok(Some(Either::Left(_))) => completed.push(std::mem::take(&mut rows)),
+            Ok(None) => return Results { completed, failure: None },
+            Err(failure) => return Results { completed, failure: Some(failure) },
+        }
+    }
+}
+
+fn bind(sql: Arc<str>, values: &[Value]) -> Query<'_, Postgres, PgArguments> {
     let mut query = sqlx::query(AssertSqlSafe(sql));
     for value in values {
         query = match value {
@@ -84,7 +128,7 @@ async fn send(connection: &mut PgConnection, sql: Arc<str>, values: Option<&[Val
             Value::Numbers(numbers) => query.bind(numbers),
         };
     }
-    query.fetch_all(connection).await
+    query
 }
 
 /// A listening connection. One task [receives](SharedListener::receive) on it, and yields to statements.
@@ -110,6 +154,10 @@ impl SharedListener {
         sql: Arc<str>,
         values: Option<&'a [Value]>,
     ) -> BoxFuture<'a, sqlx::Result<Vec<PgRow>>> {
+        Box::pin(async move { self.exchange(sql, values).await?.into_rows() })
+    }
+
+    fn exchange<'a>(&'a self, sql: Arc<str>, values: Option<&'a [Value]>) -> BoxFuture<'a, sqlx::Result<Results>> {
         Box::pin(async move {
             let _demand = Demand::new(&self.demand);
             let mut slot = self.listener.lock().await;
@@ -119,13 +167,13 @@ impl SharedListener {
                 return Err(closed());
             }
             let listener = taken.0.as_mut().ok_or_else(closed)?;
-            let rows = send((&mut *listener).acquire().await?, sql, values).await;
+            let results = exchange((&mut *listener).acquire().await?, sql, values).await;
             // The receiving task gets no turn while statements follow each other.
             while let Some(notification) = listener.next_buffered() {
                 (self.deliver)(notification.payload());
             }
             *slot = Some(taken);
-            rows
+            Ok(results)
         })
     }
 

@@ -88,7 +88,7 @@ pub enum Mode {
 }
 
 impl PostgresConfig {
-    /// 1, since concurrent operations are batched into one statement.
+    /// 1, since concurrent operations share their round trips.
     pub const DEFAULT_CONNECTIONS: usize = 1;
     /// 2 seconds.
     pub const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);

@@ -67,7 +67,7 @@ impl FenceCondition {
             Ok(Some(_)) => Ok(()),
             // The lock changed hands after the first statement of a transaction with a snapshot.
             Err(failed) if !error::is_serialization_conflict(&failed) => {
-                Err(error::classify("postgres", ACTION, failed))
+                Err(error::classify("postgres", ACTION, &failed))
             }
             Ok(None) | Err(_) => Err(lock_sql::fenced(holder)),
         }

@@ -60,7 +60,7 @@ pub async fn enter_fence_in(
 async fn enter(routine: &str, transaction: &mut Transaction<'_, Postgres>, holder: Sequencer) -> Result<()> {
     let call = sqlx::query(AssertSqlSafe(format!("select {routine}($1, $2)")));
     let called = call.bind(holder.name().as_str()).bind(holder.to_string()).execute(&mut **transaction).await;
-    let classify = |failed| error::classify("postgres", "entering a fence", failed);
+    let classify = |failed| error::classify("postgres", "entering a fence", &failed);
     fence_result(&holder, called.map(drop), recognize, classify)
 }
 

@@ -19,10 +19,14 @@
 //!    vacuum that found the table empty, the planner expects one row there. With a plain `=`, it could then read the
 //!    whole index first, for a merge join. With the array, it can only look up each name.
 //! 5. If its reply can be large, it answers only the first calls. The column `postponed` has the others sent again.
+//! 6. Without calls, it changes nothing.
 
 use std::sync::Arc;
 
 use crate::layout::statement::{BatchForm, Key, Statement, Value};
+
+/// A batch form sees no calls in a transaction that has set this to `true`.
+pub(crate) const LATE_SETTING: &str = "leasehold.is_late";
 
 const CALLS_START: &str = "{calls: ";
 
@@ -87,7 +91,8 @@ fn many_calls(columns: &[Column<'_>]) -> String {
         names.push(column.name);
     }
     format!(
-        "materialized (select * from unnest({}) with ordinality as w({}, entry))",
+        "materialized (select * from unnest({}) with ordinality as w({}, entry)
+         where current_setting('{LATE_SETTING}', true) is distinct from 'true')",
         arrays.join(", "),
         names.join(", ")
     )

@@ -5,12 +5,12 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::{BreakMode, LockStore, Result, Share};
+use lock_core::{BreakMode, Claim, LockStore, Result, Share, Space};
 use lock_testkit::fixture::unique_name;
 use lock_testkit::{PostgresServer, equal, eventually};
 use tokio::time::{sleep, timeout};
 
-use crate::fixture::{LONG_TTL, Table, as_app, init, open, refusal, server_with_app};
+use crate::fixture::{LONG_TTL, Table, as_app, grant, init, open, refusal, server_with_app};
 use crate::scene::{ADVISORY, Point, Scene, claim, convert, renew};
 
 /// How long a call is watched. A busy machine can hide an early reply, but cannot fail the test.
@@ -104,6 +104,25 @@ async fn every_kind_of_write_waits_for_the_standby() {
         let seen = scene.seen(&holder).await;
         assert_confirmed(scene, standby, "a break", scene.rival.break_lock(holder.name(), &seen, how)).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn write_that_shares_a_message_waits_for_the_standby() {
+    let (scene, standby) = &primary_and_standby().await;
+    let store = &*scene.store;
+    let holder = scene.hold(Share::Lock).await;
+    // Its release does not wait for the standby.
+    let blocker = Claim::new(unique_name("blocker"), Duration::from_secs(60));
+    blocker.set_token(Some(grant(store, &blocker).await.number()));
+    let mut blocking = store.release(&blocker, Duration::ZERO);
+    let pause = scene.pause(Point::RowWrite, &mut blocking).await;
+    standby.pause();
+    let read = store.inspect(holder.name(), Space::Locks);
+    let mut calls = pin!(async { tokio::join!(biased; read, store.request(&holder), pause.resume()) });
+    assert_waits(scene, "a grant behind a read", &mut calls).await;
+    standby.resume();
+    let (read, requested, ()) = calls.await;
+    read.and(requested).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,5 +1,6 @@
 //! Grants survive a crash of a server whose commits are asynchronous by default.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::{Attempt, Claim, LockStore, Share, Space};
@@ -7,8 +8,8 @@ use lock_testkit::fixture::{retry, unique_name};
 use lock_testkit::{PgBouncer, PostgresServer, bounded};
 use tokio::time::sleep;
 
-use crate::fixture::{LONG_TTL, grant, init, open, open_any};
-use crate::scene::{assert_refused, claim};
+use crate::fixture::{LONG_TTL, Table, grant, init, open, open_any};
+use crate::scene::{Scene, assert_refused, claim};
 
 /// Starts a server that keeps an asynchronous commit in memory for ten seconds.
 async fn lazy_server(parameters: &str) -> PostgresServer {
@@ -50,6 +51,35 @@ async fn grant_survives_directly_and_through_a_pooler() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn grant_in_one_message_with_releases_survives() {
+    for has_pooler in [false, true] {
+        let server = Arc::new(lazy_server("").await);
+        let pooler = PgBouncer::start(&server);
+        let mut scene = Scene::on(Table { server, name: "public.leasehold".to_owned() }, "").await;
+        if has_pooler {
+            scene.store = open(&format!("{}?prune_after=0s", pooler.url())).await;
+        }
+        scene.record_writes().await;
+        let store = &*scene.store;
+        let holder = after_a_release(store).await;
+        // These releases skip the disk. A single one could be sent alone, with a check of the primary.
+        let [first, second] = ["first", "second"].map(|job| Claim::new(unique_name(job), Duration::from_secs(60)));
+        for short in [&first, &second] {
+            short.set_token(Some(grant(store, short).await.number()));
+        }
+        let release = |short| store.release(short, Duration::ZERO);
+        let calls = async { tokio::join!(grant(store, &holder), release(&first), release(&second)) };
+        let (token, first_release, second_release) = scene.start_together(calls).await.await;
+        first_release.and(second_release).unwrap();
+
+        Arc::get_mut(&mut scene.table.server).unwrap().restart();
+        let holders = open(&scene.table.server.url()).await.inspect(holder.name(), Space::Locks).await.unwrap();
+        assert_eq!(holders.first().and_then(|by| by.token.clone()), Some(token), "the crash undid a grant");
+        assert_eq!(scene.last_writes(&[holder.name(), first.name()]), "1 messages, 2 transactions");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn handover_through_a_pooler_survives() {
     let mut server = lazy_server("").await;
     let pooler = PgBouncer::start(&server);
@@ -60,13 +90,8 @@ async fn handover_through_a_pooler_survives() {
     let Attempt::Held(held) = store.request(&waiter).await.unwrap() else { panic!("a held lock was granted") };
     store.release(&holder, Duration::ZERO).await.unwrap();
     bounded("the waiter's turn", store.wait(&waiter, &held)).await.unwrap();
-    // The grant goes into one message with the check of the primary, if that is a second old and the connection was
-    // used since. The first read makes a check, and the second is that use.
-    for pause in [1_000, 500] {
-        sleep(Duration::from_millis(pause)).await;
-        store.inspect(waiter.name(), Space::Locks).await.unwrap();
-    }
-    sleep(Duration::from_millis(500)).await;
+    // The grant goes into one message with the check of the primary, if that is a second old.
+    sleep(Duration::from_secs(1)).await;
     assert_grant_survives(&mut server, &*store, &waiter).await;
 }
 

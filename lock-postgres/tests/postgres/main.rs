@@ -17,6 +17,7 @@ mod fence;
 #[cfg(feature = "sqlx-pool")]
 mod fenced_transactions;
 mod fixture;
+mod handovers;
 mod incompatible;
 mod interleavings;
 mod leases;
@@ -26,6 +27,7 @@ mod load;
 mod long_queues;
 mod maintenance;
 mod managed;
+mod messages;
 #[cfg(feature = "sqlx-pool")]
 mod own_pool;
 mod pgpool;

@@ -2,8 +2,10 @@
 
 use std::fmt::Debug;
 use std::num::NonZeroU32;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use lock_conformance::steps::request;
@@ -159,6 +161,47 @@ impl Scene {
             () = until_blocking(&mut transaction) => {}
         }
         Pause(transaction)
+    }
+
+    /// Starts `calls` while the store's connection is occupied, so that they form its next message.
+    pub(crate) async fn start_together<F: Future>(&self, calls: F) -> Pin<Box<F>> {
+        let blocker = claim(&unique_name("blocker"), Share::Lock);
+        let mut blocking = self.store.request(&blocker);
+        let pause = self.pause(Point::RowWrite, &mut blocking).await;
+        let mut calls = Box::pin(calls);
+        assert!(calls.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        pause.resume().await;
+        blocking.await.unwrap();
+        calls
+    }
+
+    /// Records the message and the transaction of each later update of the lease table.
+    pub(crate) async fn record_writes(&self) {
+        self.sql(
+            "create table {t}_writes (
+                 id serial, name text, message timestamptz default statement_timestamp(),
+                 transaction bigint default txid_current());
+             create function {t}_record() returns trigger language plpgsql
+                 as 'begin insert into {t}_writes (name) values (new.name); return null; end';
+             create trigger record after update on {t} for each row execute function {t}_record()",
+        )
+        .await;
+    }
+
+    /// Says how many messages and transactions have made the last recorded writes of these names.
+    pub(crate) fn last_writes(&self, names: &[&LockName]) -> String {
+        let names: Vec<_> = names.iter().map(|job| format!("'{job}'")).collect();
+        self.table.server.psql(&format!(
+            "select count(distinct message) || ' messages, ' || count(distinct transaction) || ' transactions'
+             from (select distinct on (name) * from {}_writes where name in ({}) order by name, id desc) w",
+            self.table.name,
+            names.join(", ")
+        ))
+    }
+
+    pub(crate) fn count_writes(&self, job: &LockName) -> usize {
+        let count = format!("select count(*) from {}_writes where name = '{job}'", self.table.name);
+        self.table.server.psql(&count).parse().unwrap()
     }
 }
 

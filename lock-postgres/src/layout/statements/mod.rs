@@ -81,7 +81,8 @@ const REQUEST: &str = concat!(
 /// Inserts the first row of a name. Its token is above those of all rows that were removed. The
 /// floor is read under a lock that pruning waits for, and only if there is no row; a plain upsert
 /// could insert too low a token. Rows are inserted in the order of their names, so that two
-/// statements cannot deadlock.
+/// statements cannot deadlock. Only one call learns how many rows were `added`, so that a batch starts at most one step
+/// of pruning.
 const INSERT: &str = concat!(
     "with w as {calls: name, holder, ttl bigint, info},
      i as (
@@ -93,7 +94,7 @@ const INSERT: &str = concat!(
          order by w.name
          on conflict do nothing
          returning *)
-     select w.entry, true as granted, ",
+     select w.entry, true as granted, case when row_number() over () = 1 then count(*) over () else 0 end as added, ",
     row_columns!(),
     " from i l join w on w.name = l.name, {m} m where m.id = 1"
 );
@@ -324,7 +325,8 @@ impl Statements {
         let write = |action, sql: &str| Statement::write(action, table, sql);
         let acquire = |sql: &str, turn, is_exclusive| {
             let action = if is_exclusive { "acquiring a lock" } else { "acquiring a shared lock" };
-            write(action, &for_turn(&sql.replace("{remove_shares}", grants::REMOVE_SHARES), turn, is_exclusive))
+            let sql = for_turn(&sql.replace("{remove_shares}", grants::REMOVE_SHARES), turn, is_exclusive);
+            if turn == Turn::Admitted { write(action, &sql).for_handover() } else { write(action, &sql) }
         };
         let release = |make: &dyn Fn(&'static str, &str) -> Statement, unsynced| {
             let batch = RELEASE_BATCH.replace("{unsynced}", unsynced).replace("{release_outcomes}", RELEASE_OUTCOMES);
@@ -340,9 +342,9 @@ impl Statements {
         };
         Statements {
             common: common(table, has_shares, may_read_shares),
-            request: ByTurn::new(|turn| acquire(REQUEST, turn, true).batched(Key::Name)),
-            insert: write("acquiring a lock", INSERT).batched(Key::Name),
-            admit: acquire(ADMIT, Turn::Admitted, true).for_handover().batched(Key::Name),
+            request: ByTurn::new(|turn| acquire(REQUEST, turn, true).batched(Key::SharedName)),
+            insert: write("acquiring a lock", INSERT).batched(Key::SharedName),
+            admit: acquire(ADMIT, Turn::Admitted, true).batched(Key::Name),
             release: release(&write, ""),
             release_unsynced: release(&make, UNSYNCED),
             connection_limits: make("counting connections", CONNECTION_LIMITS),
