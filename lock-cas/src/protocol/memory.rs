@@ -8,9 +8,10 @@ use lock_core::kit::Backoff;
 
 use super::priority::{Deferral, Priority};
 use super::snapshot::Snapshot;
-use crate::layout::record::Record;
+use crate::layout::record::{Kind, Record};
+use crate::layout::term::Term;
 
-/// How long observations of an unused name are kept. Forgetting them only delays a takeover.
+/// The longest time for which an unused name is remembered. Forgetting it only costs a read, or delays a takeover.
 const MAX_IDLE: Duration = Duration::from_secs(3600);
 
 pub(super) struct Memory<V> {
@@ -26,6 +27,8 @@ pub(super) struct Memory<V> {
     /// The record's counter, and when this process first saw that value.
     last_token: u64,
     last_token_seen: Moment,
+    /// After this, the last observation saves nothing.
+    useful_until: Moment,
 }
 
 impl<V: Clone> Memory<V> {
@@ -38,6 +41,7 @@ impl<V: Clone> Memory<V> {
             deferral: None,
             last_token: 0,
             last_token_seen: now,
+            useful_until: now,
         }
     }
 
@@ -50,6 +54,8 @@ impl<V: Clone> Memory<V> {
             self.note_beats(queue, now, &mut first_seen);
         }
         self.first_seen = first_seen;
+        let for_queue = queue.map(useful_for).unwrap_or_default();
+        self.useful_until = now.after(useful_for(record).max(for_queue));
 
         if self.last_token != record.counter {
             self.last_token = record.counter;
@@ -70,8 +76,29 @@ impl<V: Clone> Memory<V> {
         now.since(self.last_token_seen)
     }
 
-    /// Returns true if it has recent observations, which may prove that an entry has ended.
+    /// Returns true if it may still save a holder a read, or prove that a term has ended.
     pub(super) fn is_useful(&self, now: Moment) -> bool {
-        !self.first_seen.is_empty() && self.last.as_ref().is_some_and(|last| now.since(last.sent) < MAX_IDLE)
+        now < self.useful_until
     }
+}
+
+/// How long it helps to remember this state of a record.
+fn useful_for(record: &Record) -> Duration {
+    let mut longest = record.waiting.terms().map(observed_for).max().unwrap_or_default();
+    for entry in &record.entries {
+        let time = match entry.kind {
+            // Another client's stated end can be much later than its true one.
+            Kind::Rival => MAX_IDLE,
+            // Nobody renews or releases a blocked name, so its end is all that matters.
+            Kind::Vacant if entry.term.ends_at.is_some() => Duration::ZERO,
+            _ => observed_for(&entry.term),
+        };
+        longest = longest.max(time);
+    }
+    longest.min(MAX_IDLE)
+}
+
+/// After its TTL, the server's clock shows that a term has ended. Without that clock, only an observation does.
+fn observed_for(term: &Term) -> Duration {
+    if term.ends_at.is_some() { Duration::from_millis(term.ttl_ms) } else { MAX_IDLE }
 }

@@ -69,6 +69,7 @@ pub(crate) mod release;
 pub(crate) mod renew;
 pub(crate) mod runs;
 pub(crate) mod slot;
+mod slots;
 mod snapshot;
 pub(crate) mod tickets;
 mod transaction;

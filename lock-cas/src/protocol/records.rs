@@ -3,7 +3,6 @@
 //! The steps that one handle has pending for a record share one write, so its tasks never conflict with each other.
 //! A background task runs them, because a caller's future may stop being polled.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -14,6 +13,7 @@ use tokio::sync::Semaphore;
 use super::draft::Draft;
 use super::link::Link;
 use super::slot::{Access, Committed, Part, Slot};
+use super::slots::Slots;
 use super::snapshot::Snapshot;
 use super::transaction::Transaction;
 use crate::backend::{Backend, Read};
@@ -28,22 +28,10 @@ pub(crate) struct Records<B: Backend> {
     pub(crate) config: CasConfig,
     pub(crate) clock: Clock,
     pub(crate) realm: Mutex<Realm>,
-    slots: Mutex<Slots<B::Version>>,
+    slots: Slots<B::Version>,
     transactions: Semaphore,
     renewals: Semaphore,
     has_warned_of_queue: AtomicBool,
-}
-
-struct Slots<V> {
-    by_name: BTreeMap<Key, Arc<Slot<V>>>,
-    /// The size above which unused slots are removed.
-    sweep_at: usize,
-}
-
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Key {
-    space: Space,
-    name: LockName,
 }
 
 impl<B: Backend> Records<B> {
@@ -51,9 +39,9 @@ impl<B: Backend> Records<B> {
         Records {
             client,
             config,
+            slots: Slots::new(clock.clone()),
             clock,
             realm: Mutex::new(realm),
-            slots: Mutex::new(Slots { by_name: BTreeMap::new(), sweep_at: 0 }),
             transactions: Semaphore::new(MAX_TRANSACTIONS),
             renewals: Semaphore::new(MAX_TRANSACTIONS),
             has_warned_of_queue: AtomicBool::new(false),
@@ -113,15 +101,7 @@ impl<B: Backend> Records<B> {
     }
 
     pub(super) fn slot(&self, name: &LockName, space: Space) -> Arc<Slot<B::Version>> {
-        let mut slots = locked(&self.slots);
-        let now = self.clock.now();
-        if slots.by_name.len() > slots.sweep_at {
-            slots.by_name.retain(|_, slot| is_needed(slot, now));
-            slots.sweep_at = (2 * slots.by_name.len()).max(256);
-        }
-        let key = Key { space, name: name.clone() };
-        let slot = slots.by_name.entry(key).or_insert_with(|| Arc::new(Slot::new(name.clone(), space, now)));
-        slot.clone()
+        self.slots.get(name, space)
     }
 
     /// Returns false if this handle may not use the claim's queue record. The first waiter that finds so warns.
@@ -173,16 +153,5 @@ impl<B: Backend> Records<B> {
             part,
         };
         Transaction::new(link, &mut memory).run().await;
-    }
-}
-
-/// Returns true if the slot is in use, or has observations that may save a later takeover some time.
-fn is_needed<V: Clone>(slot: &Arc<Slot<V>>, now: Moment) -> bool {
-    if Arc::strong_count(slot) > 1 {
-        return true;
-    }
-    match slot.holders.memory.try_lock() {
-        Ok(memory) => memory.is_useful(now),
-        Err(_) => true,
     }
 }

@@ -6,6 +6,7 @@ mod distance;
 mod errors;
 mod expiry;
 mod following;
+mod forgetting;
 mod handover;
 mod listing;
 mod overload;
