@@ -13,7 +13,7 @@ use lock_core::{Error, ErrorKind, Finding, Result, StoreHints, async_trait};
 use mongodb::bson::{Bson, Document, Uuid, doc};
 
 use crate::admin::diagnose::diagnose;
-use crate::client::{Client, reply};
+use crate::client::{Client, only_committed, reply};
 
 /// The tokens of a pruned name continue from the clock, so they rise unless that goes back by more than this.
 pub(crate) const MIN_PRUNED_AGE: Duration = Duration::from_secs(60);
@@ -32,12 +32,6 @@ impl Collection {
 
     fn name(&self) -> &str {
         &self.client.config.collection
-    }
-
-    /// Runs a query that sees only what a failover cannot roll back. A grant could otherwise rest on a lost write.
-    async fn query(&self, mut command: Document) -> Result<Document> {
-        command.insert("readConcern", doc! { "level": "majority" });
-        self.client.read(command).await
     }
 
     /// Runs `findAndModify`, and returns the `v` and `at` of the document that it matched.
@@ -62,7 +56,7 @@ impl Collection {
             "batchSize": size,
             "singleBatch": true,
         };
-        let answer = self.query(command).await?;
+        let answer = self.client.read(only_committed(command)).await?;
         let mut records = Vec::new();
         for document in reply::batch(&answer)? {
             let read = Read { stored: Some(self.stored(document)?), stamp: stamp_in(document, "now")? };
@@ -97,15 +91,19 @@ fn now() -> Document {
 }
 
 fn stamp_in(document: &Document, field: &str) -> Result<Stamp> {
-    let millis = match document.get(field) {
-        Some(Bson::Int64(millis)) => *millis,
-        Some(Bson::DateTime(date)) => date.timestamp_millis(),
-        _ => return Err(reply::missing(field)),
+    document.get(field).and_then(stamp_at).ok_or_else(|| reply::missing(field))
+}
+
+fn stamp_at(time: &Bson) -> Option<Stamp> {
+    let millis = match time {
+        Bson::Int64(millis) => *millis,
+        Bson::DateTime(date) => date.timestamp_millis(),
+        _ => return None,
     };
-    let millis = u64::try_from(millis).map_err(|_| reply::missing(field))?;
+    let millis = u64::try_from(millis).ok()?;
     // Tokens start at the time in microseconds, so that they keep rising after a document is deleted.
     let token_floor = millis.saturating_mul(1000);
-    Ok(Stamp { date: SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(millis)), token_floor })
+    Some(Stamp { date: SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(millis)), token_floor })
 }
 
 #[async_trait]
@@ -113,23 +111,13 @@ impl Backend for Collection {
     type Version = String;
 
     async fn read(&self, key: &str) -> Result<Read<String>> {
-        // `$facet` yields a row for the clock even if nothing matches.
-        let pipeline = vec![
-            doc! { "$match": { "_id": key } },
-            doc! { "$facet": { "found": [{ "$limit": 1 }] } },
-            doc! { "$set": { "now": now() } },
-        ];
-        let answer = self.query(doc! { "aggregate": self.name(), "pipeline": pipeline, "cursor": {} }).await?;
-        let Some(row) = reply::batch(&answer)?.pop() else {
-            // `mongos` returns no row for a missing database.
-            let hello = self.client.read(doc! { "hello": 1 }).await?;
-            return Ok(Read { stored: None, stamp: stamp_in(&hello, "localTime")? });
-        };
-        let stored = match reply::documents(row, "found")?.pop() {
+        let found = self.client.look_up(key).await?;
+        let stored = match &found.document {
             Some(document) => Some(self.stored(document)?),
             None => None,
         };
-        Ok(Read { stored, stamp: stamp_in(row, "now")? })
+        let stamp = stamp_at(&found.now).ok_or_else(|| reply::missing("now"))?;
+        Ok(Read { stored, stamp })
     }
 
     async fn write(&self, key: &str, before: Option<&String>, update: &Update) -> Result<Option<(String, Stamp)>> {

@@ -7,6 +7,7 @@
 mod errors;
 mod handshakes;
 mod heartbeat;
+mod lookup;
 mod pool;
 pub(crate) mod reply;
 mod topology;
@@ -22,6 +23,8 @@ use mongodb::bson::Document;
 use tokio::time::Instant;
 
 pub(crate) use self::errors::is_existing_collection;
+use self::lookup::Lookup;
+pub(crate) use self::lookup::only_committed;
 use self::pool::Pool;
 pub(crate) use self::topology::{Member, MemberState};
 use crate::config::Config;
@@ -61,6 +64,12 @@ impl Client {
         Box::pin(self.run(command, Effect::None))
     }
 
+    /// Reads the document with this key, in one query with concurrent reads.
+    pub(crate) async fn look_up(self: &Arc<Self>, key: &str) -> Result<Lookup> {
+        let pool = self.pool_for_call().await;
+        pool.look_up(key.to_owned()).await.inspect_err(|_| self.reset())
+    }
+
     /// Runs a command with the store's write concern.
     pub(crate) fn write(self: &Arc<Self>, command: Document) -> BoxFuture<'_, Result<Document>> {
         Box::pin(self.run(command, Effect::Unknown))
@@ -93,20 +102,23 @@ impl Client {
         locked(&self.current).pool.clone()
     }
 
-    async fn run(self: &Arc<Self>, command: Document, effect: Effect) -> Result<Document> {
+    /// Returns the current pool, after trying to replace it if that is due.
+    async fn pool_for_call(self: &Arc<Self>) -> Arc<Pool> {
         if self.begin_replacement() {
             // After a failure, the old pool may still work, and otherwise reports the reason itself.
             let _ = tokio::spawn(self.clone().replace_pool()).await;
         }
+        self.pool()
+    }
+
+    async fn run(self: &Arc<Self>, command: Document, effect: Effect) -> Result<Document> {
+        let pool = self.pool_for_call().await;
         // The driver's futures are not meant to be dropped, so a task finishes the command even without its caller.
-        let reply = match tokio::spawn(self.pool().run(command, effect)).await {
+        let reply = match tokio::spawn(async move { pool.run(command, effect).await }).await {
             Ok(reply) => reply,
             Err(_) => Err(Error::new(ErrorKind::Unavailable, effect, "a call to MongoDB was interrupted")),
         };
-        if reply.is_err() {
-            self.reset();
-        }
-        reply
+        reply.inspect_err(|_| self.reset())
     }
 
     /// Returns true for the one call that must replace the pool.

@@ -1,11 +1,15 @@
 //! [`Pool`]: one client of the driver, with the store's settings and write concern.
 //!
 //! Only raw commands are used, because the driver's typed calls retry, and inherit concerns.
+//!
+//! A connection carries one command at a time, so concurrent reads of records share a query. A read never joins a query
+//! that has been sent, which could miss a write that had completed before the read. Each pool batches separately, so
+//! that a read on a new pool does not wait for the dead connections of the old one.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::kit::TimeoutHint;
+use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Priority, TimeoutHint};
 use lock_core::{Effect, Error, ErrorKind, Result, StoreUrl};
 use mongodb::Database;
 use mongodb::bson::{Document, doc};
@@ -14,6 +18,7 @@ use mongodb::options::{ClientOptions, ReadPreference, SelectionCriteria, ServerM
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::handshakes::Handshakes;
+use super::lookup::{self, Found, Lookup};
 use super::topology::{Topology, takes_writes};
 use super::{errors, reply};
 use crate::config::Config;
@@ -21,6 +26,8 @@ use crate::config::Config;
 /// How long the driver looks for a primary. It is short, so that the reason is reported before a call times out.
 const SELECTION_TIME: Duration = Duration::from_millis(250);
 const MAX_CONNECTIONS: u32 = 10;
+/// Further reads wait and share the next query, which leaves most connections to the writes of a burst.
+const MAX_LOOKUPS_IN_FLIGHT: usize = 4;
 /// Longer than the time between a holder's calls.
 const MAX_IDLE_TIME: Duration = Duration::from_secs(30);
 /// That of MongoDB 5.0.
@@ -31,6 +38,7 @@ pub(super) struct Pool {
     database: Database,
     primary: SelectionCriteria,
     handshakes: Handshakes,
+    lookups: Batcher<String, Lookup>,
     pub(super) topology: Topology,
     /// The primary's first reply.
     pub(super) hello: Document,
@@ -57,7 +65,9 @@ impl Pool {
         let client =
             mongodb::Client::with_options(options).map_err(|error| errors::classify(&config, &error, Effect::None))?;
         let database = client.database(&config.database);
-        let mut pool = Pool { config, database, primary, handshakes, topology, hello: Document::new() };
+        let lookups =
+            Batcher::new("MongoDB", lookup::MAX_KEYS).with_in_flight(MAX_LOOKUPS_IN_FLIGHT, MAX_LOOKUPS_IN_FLIGHT);
+        let mut pool = Pool { config, database, primary, handshakes, lookups, topology, hello: Document::new() };
 
         pool.hello = pool.first_hello().await?;
         if pool.hello.get_i32("maxWireVersion").unwrap_or_default() < MIN_WIRE_VERSION {
@@ -85,8 +95,21 @@ impl Pool {
         }
     }
 
+    /// Reads the document with this key.
+    pub(super) async fn look_up(self: Arc<Self>, key: String) -> Result<Lookup> {
+        Batcher::run(&self, key, Priority::Normal).await
+    }
+
+    async fn find(&self, keys: Vec<&str>) -> Result<Found> {
+        let answer = self.run(lookup::query(&self.config.collection, keys), Effect::None).await?;
+        match Found::parse(&answer)? {
+            Some(found) => Ok(found),
+            None => Found::nothing(&self.run(doc! { "hello": 1 }, Effect::None).await?),
+        }
+    }
+
     /// Runs a command. `effect` is that of a command without a reply, so it is unknown exactly for writes.
-    pub(super) async fn run(self: Arc<Self>, mut command: Document, effect: Effect) -> Result<Document> {
+    pub(super) async fn run(&self, mut command: Document, effect: Effect) -> Result<Document> {
         command.insert("maxTimeMS", i32::try_from(self.config.response_timeout.as_millis()).unwrap_or(i32::MAX));
         if effect == Effect::None {
             return self.send(command, effect).await;
@@ -127,6 +150,26 @@ impl Pool {
             DriverErrorKind::ServerSelection { .. } => self.topology.explain_missing_primary(&config.hosts),
             _ => errors::classify(config, &error, effect),
         })
+    }
+}
+
+impl BatchExecutor for Pool {
+    type Op = String;
+    type Reply = Lookup;
+
+    fn batcher(&self) -> &Batcher<String, Lookup> {
+        &self.lookups
+    }
+
+    async fn execute(self: Arc<Self>, batch: Vec<PendingOp<String, Lookup>>) {
+        let keys = batch.iter().map(|pending| pending.op.as_str()).collect();
+        let found = match self.find(keys).await {
+            Ok(found) => found,
+            Err(error) => return PendingOp::reject_all(batch, &error),
+        };
+        for pending in batch {
+            pending.reply.send(Ok(found.get(&pending.op)));
+        }
     }
 }
 
