@@ -10,12 +10,14 @@ use tokio::time::{sleep, timeout};
 
 use super::guarantees::check_settings;
 use super::realm;
-use crate::client::{Creation, Stream};
+use crate::client::{Creation, Stream, StreamInfo};
 
 /// How long attempts are repeated. Servers that are starting must elect a leader, and so must a new bucket.
 const RETRY_TIME: Duration = Duration::from_secs(30);
 /// A cluster without a leader drops requests silently, so the first attempt must not use up that time.
 const ATTEMPT_TIME: Duration = Duration::from_secs(10);
+/// How far the clock of the host that ran `init` may have been from the server's.
+const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(60);
 
 /// Creates the bucket, or checks the one that exists.
 pub(crate) async fn init(stream: &Stream, response_timeout: Duration) -> Result<()> {
@@ -44,6 +46,15 @@ pub(crate) async fn init(stream: &Stream, response_timeout: Duration) -> Result<
     // This user may lack the permission to write keys. The next process that takes locks then does it.
     let _ = timeout(limit, realm::protect(stream)).await;
     Ok(())
+}
+
+/// Returns true if the bucket's sequence numbers start at its creation time, as `init` makes them.
+///
+/// That is false for a restored backup, and for a later copy of such a bucket's settings. Both repeat the numbers of
+/// their original.
+pub(crate) fn is_from_init(info: &StreamInfo) -> bool {
+    let Ok(created) = u64::try_from(info.created.as_millisecond()) else { return false };
+    Duration::from_millis(created.abs_diff(info.config.first_seq)) <= MAX_CLOCK_DIFFERENCE
 }
 
 async fn attempt(stream: &Stream) -> Result<Creation> {

@@ -9,9 +9,7 @@ use lock_testkit::{Nats, Proxy, Release, Server as _, bounded, eventually};
 use serde_json::{Value, json};
 
 use crate::backup::Backup;
-use crate::fixture::{configure, connect, cycle, init, open, registry};
-
-const DELETE: &str = "$JS.API.STREAM.DELETE.KV_locks";
+use crate::fixture::{DELETE, configure, connect, cycle, init, open, registry};
 
 #[tokio::test]
 async fn init_creates_the_bucket_once() {
@@ -205,49 +203,6 @@ async fn guarantees_follow_the_settings_and_the_declaration() {
         assert_eq!(connect(url).await.for_correctness().is_ok(), warning.is_none());
         server.request(DELETE, "");
     }
-}
-
-#[tokio::test]
-async fn holders_of_a_deleted_bucket_cannot_touch_its_successor() {
-    let server = Nats::start(1);
-    let url = server.create_bucket("locks");
-    let old = connect(&url).await;
-    let releasing = old.lock("released").acquire().await.unwrap();
-    let renewing = old.lock("renewed").ttl(secs(6)).acquire().await.unwrap();
-    server.request(DELETE, "");
-    server.create_bucket("locks");
-
-    // The same calls in the same order get the same sequence numbers.
-    let new = connect(&url).await;
-    let successors = [new.lock("released").acquire().await.unwrap(), new.lock("renewed").acquire().await.unwrap()];
-    assert_ne!(successors[0].token_if_any().unwrap().realm(), releasing.token_if_any().unwrap().realm());
-    assert_eq!(releasing.release().await.unwrap_err().kind(), ErrorKind::Lost);
-    bounded("the loss of the old lease", renewing.lost()).await;
-    for guard in successors {
-        guard.release().await.unwrap();
-    }
-    assert_eq!(cycle(&old, "later").await.realm(), cycle(&new, "later").await.realm());
-}
-
-#[tokio::test]
-async fn write_in_flight_does_not_apply_to_a_bucket_from_a_later_init() {
-    let server = Nats::start(1);
-    let url = server.url("locks");
-    init(&url).await;
-    let proxy = Proxy::to(server.ports()[0]);
-    let old = connect(&format!("nats://127.0.0.1:{}/locks?response_timeout=60s", proxy.port())).await;
-    let stale = old.lock("job").acquire().await.unwrap();
-    proxy.hold_at("HPUB");
-    let release = tokio::spawn(stale.release());
-    eventually("the release to be held up", async || proxy.is_holding()).await;
-
-    server.request(DELETE, "");
-    init(&url).await;
-    let guard = connect(&url).await.lock("job").acquire().await.unwrap();
-    proxy.forward();
-    let released = release.await.unwrap();
-    assert_eq!(connect(&url).await.inspect("job").await.unwrap().len(), 1, "after {released:?}");
-    guard.release().await.unwrap();
 }
 
 #[tokio::test]

@@ -8,6 +8,8 @@ use lock_testkit::Nats;
 use lock_testkit::fixture::{retry, secs};
 use serde_json::{Value, json};
 
+pub(crate) const DELETE: &str = "$JS.API.STREAM.DELETE.KV_locks";
+
 pub(crate) fn registry() -> Registry {
     Registry::new().with(NatsDriver)
 }

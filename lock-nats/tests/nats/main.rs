@@ -10,3 +10,4 @@ mod fixture;
 mod isolation;
 mod logins;
 mod pruning;
+mod recreation;
