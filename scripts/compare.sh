@@ -61,7 +61,7 @@ if [ "$measures" = 1 ]; then
     { type -P mvn && type -P javac; } >/dev/null ||
       echo "the JVM peers will be missing; install JDK 25 and Maven 3.10"
     [ -n "${LEASEHOLD_BENCH_PEERS:-}" ] || benches/peers/build
-    cargo build --locked --release --package lock-cli --features etcd,mysql,postgres,redis,zk
+    cargo build --locked --release --package lock-cli --features consul,etcd,kubernetes,mongodb,mysql,nats,postgres,redis,zk
     cargo bench --locked --package store-benches --all-features --bench stores --no-run
     benchmark=(cargo bench --quiet --locked --package store-benches --all-features --bench stores --)
   fi
