@@ -120,9 +120,9 @@ fn json_string(response: Option<(u16, String)>, pointer: &str) -> Option<String>
     body.pointer(pointer)?.as_str().map(str::to_owned)
 }
 
-fn create_tables(url: &str) {
-    let init = async { leasehold::registry().init(&url.parse().expect("a URL")).await };
-    runtime().block_on(init).expect("the tables are created");
+fn init(url: &str) {
+    let creation = async { leasehold::registry().init(&url.parse().expect("a URL")).await };
+    runtime().block_on(creation).expect("the tables or the bucket are created");
 }
 
 pub(crate) fn runtime() -> Runtime {
@@ -164,7 +164,8 @@ pub(crate) fn mongodb() -> Deployment {
 pub(crate) fn nats() -> Deployment {
     let server = Nats::start(1);
     let port = server.ports()[0];
-    let url = server.create_bucket("locks");
+    let url = server.url("locks");
+    init(&url);
     let address = format!("127.0.0.1:{port}");
     let version = Runtime::new()
         .expect("a runtime")
@@ -230,7 +231,7 @@ pub(crate) fn advisory() -> Deployment {
 /// It has no counter, because `pg_stat_statements` would count each setting of a transaction as a call.
 pub(crate) fn pgbouncer() -> Deployment {
     let server = PooledPostgres::start();
-    create_tables(&server.url());
+    init(&server.url());
     Deployment::new(server.url(), server.url(), server.ports().pop(), server)
 }
 
@@ -246,7 +247,7 @@ fn postgres_with(parameters: &str, table: &str) -> Deployment {
     ]);
     let (address, runtime) = (server.url(), runtime());
     let url = format!("{address}{parameters}");
-    create_tables(&url);
+    init(&url);
     server.psql("create extension pg_stat_statements");
     server.psql(&POSTGRES_ROWS.replace("{table}", table));
     let version = first_version(&server.psql("show server_version"));
@@ -271,7 +272,7 @@ fn mysql_with(parameters: &str) -> Deployment {
     let server = MariaDb::start(&[]);
     let (address, runtime) = (server.url(), runtime());
     let url = format!("{address}{parameters}");
-    create_tables(&url);
+    init(&url);
     server.sql(MYSQL_ROWS);
     let version = first_version(&server.sql("select version()"));
     let pool = runtime.block_on(MySqlPool::connect(&address)).expect("a connection");

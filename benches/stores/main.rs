@@ -117,22 +117,17 @@ fn measure_part(field: &mut Field, part: Part, results: &mut Results) -> Result<
     Ok(report(field, None, outcomes)?)
 }
 
-fn measure_features(options: &Options, schedule: Schedule, own: Results) -> Result<()> {
-    let baseline = options.baseline.as_ref().map(|_| own.for_baseline());
-    let mut files = features::Files { own, baseline };
+fn measure_features(options: &Options, schedule: Schedule, mut results: Results) -> Result<()> {
     for &store in &options.stores {
         let measured = isolated(|| {
             schedule.check_time()?;
-            features::run(&mut Field::new(store, options, schedule), &mut files)
+            features::run(&mut Field::new(store, options, schedule), &mut results)
         });
         if let Err(reason) = measured {
-            files.own.add_failure(store, None, &reason)?;
+            results.add_failure(store, None, &reason)?;
         }
     }
-    if let Some(baseline) = files.baseline {
-        baseline.finish()?;
-    }
-    Ok(files.own.finish()?)
+    Ok(results.finish()?)
 }
 
 /// Idle processes use little CPU, so several stores are measured at once.

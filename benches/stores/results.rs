@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::field::Field;
 use crate::idle::IdleCosts;
 use crate::store::{Client, LEASEHOLD, Part, Store};
-use crate::turns::{Outcome, Schedule, Turn};
+use crate::turns::{Outcome, Schedule, Turn, median};
 
 /// The figures of one run. The file is rewritten after every workload, so an interruption loses little.
 pub(crate) struct Results {
@@ -35,18 +35,6 @@ impl Results {
             "finished": false,
         });
         Results { file, schedule, run, rows: Vec::new() }
-    }
-
-    /// Empty results for the same run, in a file whose name ends with `-baseline.json`.
-    pub(crate) fn for_baseline(&self) -> Results {
-        let beside = |file: &PathBuf| {
-            let stem = file.file_stem().unwrap_or_default().to_string_lossy();
-            file.with_file_name(format!("{stem}-baseline.json"))
-        };
-        let mut run = self.run.clone();
-        // The commit that is checked out is not the baseline's.
-        run["commit"] = Value::Null;
-        Results { file: self.file.as_ref().map(beside), schedule: self.schedule, run, rows: Vec::new() }
     }
 
     pub(crate) fn add(
@@ -200,10 +188,6 @@ fn rounded(figure: f64) -> f64 {
 }
 
 fn medians(turns: &[Turn]) -> String {
-    let median = |name: &&str| {
-        let mut values: Vec<_> = turns.iter().filter_map(|turn| turn.get(name)).copied().collect();
-        values.sort_by(f64::total_cmp);
-        format!("{name} {}", values[values.len() / 2])
-    };
-    turns.first().into_iter().flat_map(Turn::keys).map(median).collect::<Vec<_>>().join(", ")
+    let text = |name: &&str| Some(format!("{name} {}", median(turns, name)?));
+    turns.first().into_iter().flat_map(Turn::keys).filter_map(text).collect::<Vec<_>>().join(", ")
 }

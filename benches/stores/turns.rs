@@ -9,6 +9,13 @@ use crate::store::Client;
 /// The figures of one turn.
 pub(crate) type Turn = BTreeMap<&'static str, f64>;
 
+/// The median of a figure, over the turns that have it.
+pub(crate) fn median(turns: &[Turn], figure: &str) -> Option<f64> {
+    let mut values: Vec<_> = turns.iter().filter_map(|turn| turn.get(figure)).copied().collect();
+    values.sort_by(f64::total_cmp);
+    values.get(values.len() / 2).copied()
+}
+
 /// A client's turns in one workload, or why there are none.
 pub(crate) type Outcome = (Client, Result<Vec<Turn>, Reason>);
 

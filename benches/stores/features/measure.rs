@@ -14,8 +14,8 @@ use crate::turns::Turn;
 /// The prefix of the names that the reports read.
 pub(super) const REPORTED: &str = "reported";
 
-/// A turn is cut off after this time. It exceeds the call timeout, so that calls can fail before.
-const LIMIT: Duration = Duration::from_secs(6);
+/// A turn is cut off after this time. It exceeds half of the TTL, by when a request of a burst has failed.
+const LIMIT: Duration = Duration::from_secs(20);
 /// A workload gets no further turn once its turns have taken this long.
 const ENOUGH_TIME: Duration = Duration::from_millis(120);
 const MAX_TURNS: usize = 5;
@@ -95,7 +95,7 @@ fn take_turn(field: &mut Field, entrant: &mut Entrant, workload: Workload) -> Re
     match workload.shape {
         Shape::One | Shape::Set => cycle(field, entrant, one),
         Shape::Burst => cycle(field, entrant, Calls::of(workload.feature, many(field), &prefix)),
-        Shape::OneName => cycle(field, entrant, Calls { count: many(field), ..one }),
+        Shape::OneName => cycle(field, entrant, Calls { count: capped(field, workload.feature.size), ..one }),
         Shape::Blocking => blocking_cycle(field, entrant, one),
         Shape::Command => {
             let before = field.round_trips();

@@ -2,10 +2,13 @@
 
 use crate::store::{Client, LEASEHOLD, Program, Store};
 
-/// The names of a burst, and the calls of [`Shape::OneName`].
+/// The names of a burst.
 pub(super) const MANY: usize = 1_000;
 /// The permits of a semaphore, unless the shape gives them.
 const PERMITS: usize = 3;
+/// These stores keep a name's holders in one record, which has room for about [`MAX_HOLDERS_IN_RECORD`].
+const ONE_RECORD_STORES: &[&str] = &["mongodb", "nats", "kubernetes"];
+const MAX_HOLDERS_IN_RECORD: usize = 350;
 
 #[derive(Clone, Copy)]
 pub(super) struct Feature {
@@ -31,7 +34,7 @@ pub(super) enum Shape {
     Command,
     /// Simultaneous calls for [`MANY`] names.
     Burst,
-    /// [`MANY`] simultaneous calls for one name.
+    /// Simultaneous calls for all permits of one name.
     OneName,
     /// One call for a set of names.
     Set,
@@ -78,8 +81,14 @@ impl Workload {
     }
 
     pub(super) fn exists_on(self, store: &Store) -> bool {
+        let needs_read_write_lock = [READ.name, WRITE.name, TRY_READ.name].contains(&self.feature.name);
+        if needs_read_write_lock && store.name == "consul" {
+            return false;
+        }
         match self.shape {
             Shape::Command => self.feature.command.is_some(),
+            Shape::OneName => has_room_for(store, self.feature.size),
+            Shape::Handover { waiters, .. } => has_room_for(store, waiters),
             _ if self.feature.name == SERVER_FENCE.name => {
                 self.shape != Shape::Blocking && ["postgres", "mysql", "redis"].contains(&store.name)
             }
@@ -101,6 +110,10 @@ impl Workload {
             _ => is_baseline || self.feature.peers.contains(&client.name),
         }
     }
+}
+
+fn has_room_for(store: &Store, holders: usize) -> bool {
+    holders <= MAX_HOLDERS_IN_RECORD || !ONE_RECORD_STORES.contains(&store.name)
 }
 
 const ETCD: &str = "etcd-concurrency";
@@ -132,6 +145,7 @@ pub(super) const SEMAPHORE: Feature =
 pub(super) const KNOWN_SEMAPHORE: Feature =
     Feature::new("known-semaphore", "Semaphore, known name").size(PERMITS).peers(JVM_PEERS);
 const READ: Feature = Feature::new("read", "Reader").command("run --read NAME -- true").peers(JVM_PEERS);
+const WRITE: Feature = Feature::new("write", "Writer").command("run --write NAME -- true").peers(JVM_PEERS);
 const ALL: Feature =
     Feature::new("all", "`all` of 2").size(2).command("run NAME-0 --also NAME-1 -- true").peers(JVM_PEERS);
 const ANY_OF: Feature = Feature::new("any-of", "`any_of` 2").size(2).command("run NAME-0 --or NAME-1 -- true");
@@ -146,7 +160,7 @@ pub(super) const FEATURES: &[Feature] = &[
     SEMAPHORE,
     KNOWN_SEMAPHORE,
     READ,
-    Feature::new("write", "Writer").command("run --write NAME -- true").peers(JVM_PEERS),
+    WRITE,
     ALL,
     ANY_OF,
     ELECTION,
@@ -157,6 +171,16 @@ pub(super) const FEATURES: &[Feature] = &[
     SERVER_FENCE,
 ];
 pub(super) const FREE_SHAPES: [Shape; 4] = [Shape::One, Shape::Blocking, Shape::Command, Shape::Burst];
+
+const TRY_READ: Feature = Feature::new("try-read", "Try for a reader");
+
+/// A waiting call repeats a request that has timed out, so only tries show every failure. They are measured only at the
+/// longest round trip.
+pub(super) const TRIES: &[Workload] = &[
+    Workload { feature: Feature::new("try-lock", "Try for a plain lock"), shape: Shape::Burst },
+    Workload { feature: TRY_READ, shape: Shape::Burst },
+    Workload { feature: Feature::new("try-semaphore", "Try for a permit").size(PERMITS), shape: Shape::Burst },
+];
 
 const STATUS: Feature = Feature::new("status", "Status of a job").command("status NAME");
 pub(super) const LIST: Feature = Feature::new("list", "`list --json` of 1,000").command("list --json");
@@ -186,5 +210,6 @@ pub(super) const SHARED: &[Workload] = &[
     Workload::new(SEMAPHORE, handover("semaphore", 32, 32), 32, "32 permits to 32 waiters"),
     Workload::new(LOCK, Shape::Busy { tasks: 128, names: 32 }, 1, "128 tasks on 32 plain locks"),
     Workload::new(SEMAPHORE, Shape::Busy { tasks: 128, names: 1 }, 32, "128 tasks on 32 permits"),
+    Workload::new(SEMAPHORE, Shape::OneName, 200, "200 permits of one name"),
     Workload::new(SEMAPHORE, Shape::OneName, MANY, "1,000 permits of one name"),
 ];

@@ -17,6 +17,7 @@ use crate::worker::Result;
 const MINIMUM_HOLD: Duration = Duration::from_secs(10 * 60);
 const JOB_ID: &str = "once";
 const LEADER_VALUE: &str = "leader";
+const REFUSED: &str = "a try for a free name was refused";
 
 /// Owns a guard, and releases it when awaited.
 pub(super) type Release = Pin<Box<dyn Future<Output = Result<()>> + Send>>;
@@ -67,6 +68,9 @@ impl Call {
             "semaphore" | "known-semaphore" => later(locks.semaphore(name, self.size).acquire().await?.release()),
             "read" => later(locks.rw_lock(name).read().await?.release()),
             "write" => later(locks.rw_lock(name).write().await?.release()),
+            "try-lock" => later(locks.lock(name).try_acquire().await?.ok_or(REFUSED)?.release()),
+            "try-read" => later(locks.rw_lock(name).try_read().await?.ok_or(REFUSED)?.release()),
+            "try-semaphore" => later(locks.semaphore(name, self.size).try_acquire().await?.ok_or(REFUSED)?.release()),
             "all" => later(locks.all(self.set()).acquire().await?.release()),
             "any-of" => later(locks.any_of(self.set()).acquire().await?.release()),
             "election" => later(locks.election(name).campaign(LEADER_VALUE).await?.resign()),

@@ -77,8 +77,9 @@ async fn together<T: Send + 'static>(
             Err(error) => errors.push(error),
         }
     }
-    // If nothing works, the reason says more than the count.
-    if count > 0 && errors.len() == count {
+    // If nothing works, the reason says more than the count. But a burst that times out as a whole is a result.
+    let is_temporary = errors.iter().all(|error| error.downcast_ref().is_some_and(leasehold::Error::is_retryable));
+    if errors.len() == count && !is_temporary {
         return Err(errors.remove(0));
     }
     Ok(format!("done {} {} {}", start.elapsed().as_secs_f64(), errors.len(), tasks.len()))
