@@ -29,8 +29,10 @@ const DEFAULT_RETRY_DELAY: Duration = Duration::from_secs(10);
 ///
 /// Before the work starts, the holder of the lock writes a [`RunRecord`](crate::RunRecord) to the store. The record
 /// has no TTL, but a name keeps only [64 records](crate::RunRecord::KEPT). Beyond those, it remembers which past periods
-/// have run, and [all its IDs](Lock::once_for). Jobs with different schedules may share a lock: they exclude
-/// each other, and have separate records.
+/// have run, and [all its IDs](Lock::once_for).
+///
+/// A name is one job, and has one schedule. A start with another schedule [changes it](Job::declare). So give a daily
+/// and a weekly backup a name each, and a lock that both hold with [`also`](Job::also).
 ///
 /// ```
 /// # use lock_core as leasehold;

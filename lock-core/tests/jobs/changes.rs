@@ -6,6 +6,7 @@ use tokio::time::sleep;
 
 use crate::jobs::health::{health, hourly, job, marks, start, store, succeed};
 use crate::jobs::schedules::{HOUR, MINUTE, schedule, time};
+use crate::jobs::several_lines::add_line;
 use crate::jobs::steering::{repeat_for, skip, store_with_a_run};
 
 /// Moves an hourly job from one minute to another.
@@ -59,7 +60,7 @@ async fn dead_job_stays_missed_on_a_slower_schedule() {
 #[tokio::test(start_paused = true)]
 async fn retiring_another_schedule_ends_no_replacement() {
     let store = store_with_a_run().await;
-    job(&store, "@weekly").declare().await.unwrap();
+    add_line(&store, "@weekly").await;
     replace(&store, 0, 10).await;
     assert!(store.locks().retire_job("job", Some(&schedule("@weekly", "UTC"))).await.unwrap());
     assert!(repeat_for(60, hourly(&store)).await.is_empty());
@@ -148,7 +149,7 @@ async fn retiring_a_replaced_schedule_ends_its_problems_but_not_its_replacement(
 #[tokio::test(start_paused = true)]
 async fn successor_without_a_lineage_continues_no_unrelated_schedule() {
     let store = store_with_a_run().await;
-    job(&store, "@weekly").declare().await.unwrap();
+    add_line(&store, "@weekly").await;
     job(&store, "@monthly").declare_replacing(&schedule("@weekly", "UTC")).await.unwrap();
     sleep(MINUTE).await;
     replace(&store, 0, 10).await;
@@ -181,4 +182,14 @@ async fn change_of_zone_bars_no_start_of_a_successor() {
         sleep(2 * HOUR).await;
         assert_eq!(health(&store).await.state, JobState::Missed, "{zone}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn replacing_an_earlier_schedule_ends_the_current_one_too() {
+    let store = store_with_a_run().await;
+    replace(&store, 0, 10).await;
+    replace(&store, 0, 20).await;
+    assert_eq!(repeat_for(90, job(&store, "20 * * * *")).await, ["04:20"]);
+    let statuses = store.locks().job_health("job", None).await.unwrap();
+    assert!(statuses.len() == 1 && statuses[0].state.is_healthy(), "{statuses:?}");
 }

@@ -10,6 +10,7 @@ use tracing::Level;
 use crate::events::logged;
 use crate::jobs::health::{health, hourly, job, marks, start, store, succeed};
 use crate::jobs::schedules::{HOUR, MINUTE, fail_all_calls, schedule, time};
+use crate::jobs::several_lines::add_line;
 use crate::jobs::steering::{repeat_for, skip, store_with_a_run};
 
 /// Rewrites the text without `schedules`, as version 0.1.2 stored it.
@@ -54,7 +55,7 @@ async fn loop_stores_its_schedule_after_an_outage() {
 async fn two_schedules_on_one_name_are_both_caught_up() {
     let store = store_with_a_run().await;
     let second = || job(&store, "15 * * * *").catch_up();
-    second().declare().await.unwrap();
+    add_line(&store, "15 * * * *").await;
     assert!(repeat_for(1, second()).await.is_empty());
     for hour in 4..8 {
         sleep(HOUR).await;
@@ -64,13 +65,13 @@ async fn two_schedules_on_one_name_are_both_caught_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn run_that_moves_into_the_past_is_caught_up_only_after_a_replacement() {
+async fn run_that_moves_into_the_past_is_caught_up_after_a_declaration() {
     let store = store_with_a_run().await;
     sleep(25 * MINUTE).await;
     job(&store, "50 * * * *").declare().await.unwrap();
-    assert!(repeat_for(1, job(&store, "50 * * * *").catch_up()).await.is_empty());
-    job(&store, "50 * * * *").declare_replacing(&schedule("@hourly", "UTC")).await.unwrap();
     assert_eq!(repeat_for(1, job(&store, "50 * * * *").catch_up()).await, ["03:50"]);
+    job(&store, "50 * * * *").declare_replacing(&schedule("@hourly", "UTC")).await.unwrap();
+    assert!(repeat_for(1, job(&store, "50 * * * *").catch_up()).await.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,4 +1,4 @@
-//! Lines that are edited or added without a declaration, in paused time. Day 1 is a Monday.
+//! Lines that are edited, or added to a name that has one, in paused time. Day 1 is a Monday.
 
 use std::ops::RangeInclusive;
 use std::time::SystemTime;
@@ -17,6 +17,7 @@ use crate::jobs::steering::{repeat_for, skip, store_with_a_run};
 const TWO: &str = "0 2 * * *";
 const THREE: &str = "0 3 * * *";
 const FOUR: &str = "0 4 * * *";
+const WEEKLY: &str = "0 4 * * 0";
 
 pub(crate) fn midnight(day: u32) -> SystemTime {
     time("2027-02-28T00:00Z") + day * 24 * HOUR
@@ -29,7 +30,7 @@ pub(crate) struct Line {
     pub(crate) days: RangeInclusive<u32>,
 }
 
-fn line(text: &'static str, days: RangeInclusive<u32>) -> Line {
+pub(crate) fn line(text: &'static str, days: RangeInclusive<u32>) -> Line {
     Line { text, zone: "UTC", days }
 }
 
@@ -64,6 +65,13 @@ pub(crate) async fn passes_check(store: &TestStore, day: u32) -> bool {
     statuses.iter().all(|status| status.state.is_healthy() && status.problem_since(midnight(0)).is_none())
 }
 
+/// The state of the job, which must have one schedule.
+async fn state_at(store: &TestStore, time: SystemTime) -> JobState {
+    let statuses = store.clone().at_time(time).locks().job_health("job", None).await.unwrap();
+    assert_eq!(statuses.len(), 1, "{statuses:?}");
+    statuses[0].state
+}
+
 async fn check(lines: &[Line], runs: &str, passes: bool) {
     let store = TestStore::new();
     assert_eq!(cron(&store, lines).await, runs);
@@ -92,62 +100,129 @@ async fn edit_is_recognized_whatever_the_days() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn old_line_that_goes_on_starting_is_a_second_one() {
-    check(&[line(THREE, 1..=4), line(FOUR, 2..=5)], "1@03 2@03 3@03 3@04 4@03 4@04 5@04", false).await;
-    // So an undo needs a declaration.
-    check(&[line(THREE, 1..=1), line(FOUR, 2..=2), line(THREE, 3..=4)], "1@03 2@04 3@03 4@03", false).await;
+async fn edit_of_the_days_or_the_frequency_repeats_no_run() {
+    check(&[line("0 9 * * *", 1..=2), line("0 11 * * 1-5", 2..=4)], "1@09 2@09 3@11 4@11", true).await;
+    check(&[line("0 */6 * * *", 1..=1), line("0 */12 * * *", 2..=2)], "1@00 1@06 1@12 1@18 2@00 2@12", true).await;
+
+    // The hosts differ at a time that both lines plan.
+    let store = store();
+    succeed(job(&store, "*/5 * * * *")).await;
+    skip(job(&store, "*/10 * * * *")).await;
+    sleep(5 * MINUTE).await;
+    assert_eq!(repeat_for(30, job(&store, "*/10 * * * *")).await, ["03:10", "03:20", "03:30"]);
+    assert!(health(&store).await.problem_since(midnight(0)).is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn edit_by_half_a_day_leaves_no_date_without_a_run() {
+    check(&[line("0 21 * * *", 1..=2), line("0 9 * * *", 3..=4)], "1@21 2@21 3@09 4@09", true).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn old_line_that_goes_on_starting_repeats_no_run() {
+    check(&[line(THREE, 1..=4), line(FOUR, 2..=5)], "1@03 2@03 3@03 4@03 5@04", true).await;
+    // An undo is another edit.
+    check(&[line(THREE, 1..=1), line(FOUR, 2..=2), line(THREE, 3..=4)], "1@03 2@04 3@03 4@03", true).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_rollout_is_contested_only_while_both_lines_start() {
+    let store = TestStore::new();
+    cron(&store, &[line(THREE, 1..=2), line(FOUR, 2..=2)]).await;
+    assert_eq!(state_at(&store, midnight(3)).await, JobState::Succeeded);
+    cron(&store, &[line(THREE, 3..=3), line(FOUR, 3..=3)]).await;
+    // The old line may still start within its grace.
+    assert_eq!(state_at(&store, midnight(4) + 3 * HOUR + 4 * MINUTE).await, JobState::Contested);
+    assert_eq!(state_at(&store, midnight(4) + 3 * HOUR + 6 * MINUTE).await, JobState::Succeeded);
+
+    // A later undo does not bring the alert back.
+    cron(&store, &[line(FOUR, 4..=6), line(THREE, 7..=7)]).await;
+    assert_eq!(state_at(&store, midnight(7) + 3 * HOUR + 30 * MINUTE).await, JobState::Succeeded);
+}
+
+#[tokio::test(start_paused = true)]
+async fn trial_with_a_typo_raises_no_alert_and_hides_no_miss() {
+    let store = TestStore::new();
+    cron(&store, &[line(THREE, 1..=3)]).await;
+    skip(job(&store.clone().at_time(midnight(3) + 14 * HOUR), "0 3 1 * *")).await;
+    assert_eq!(cron(&store, &[line(THREE, 4..=6)]).await, "4@03 5@03 6@03");
+    assert_eq!(state_at(&store, midnight(7)).await, JobState::Succeeded);
+    assert_eq!(state_at(&store, midnight(8)).await, JobState::Missed);
 }
 
 #[test]
-fn second_line_of_the_same_shape_costs_one_run_and_says_so() {
-    for (first, second, runs) in [
-        ("0 9 * * *", "30 17 * * *", "1@09 2@09 3@09 3@17 4@09 4@17"),
-        ("30 17 * * *", "0 9 * * *", "1@17 2@09 3@09 3@17 4@09 4@17"),
-    ] {
-        let log = logged(Level::WARN, async { check(&[line(first, 1..=4), line(second, 2..=4)], runs, true).await });
-        assert!(log.lines().count() == 1 && log.contains("skips its run for 2027-03-02T17:30"), "{log}");
+fn second_line_says_so_at_each_lost_run_and_fails_the_check() {
+    for (first, second, planned, lost) in
+        [(THREE, WEEKLY, 18, 2), ("0 3 * * 1-5", "0 5 * * 6,0", 16, 4), ("0 9 * * *", "30 17 * * *", 32, 16)]
+    {
+        let log = logged(Level::WARN, async {
+            let store = TestStore::new();
+            let runs = cron(&store, &[line(first, 1..=16), line(second, 1..=16)]).await;
+            assert_eq!(runs.split(' ').count(), planned - lost, "{runs}");
+            assert_eq!(state_at(&store, midnight(17)).await, JobState::Contested, "{second}");
+        });
+        let is_helpful = |line: &&str| line.contains("a name has one schedule") && line.contains("its own name");
+        assert_eq!(log.lines().filter(is_helpful).count(), lost, "{log}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn declared_second_line_loses_nothing() {
+async fn declaration_with_another_schedule_is_an_edit() {
     let store = TestStore::new();
-    cron(&store, &[line(THREE, 1..=1)]).await;
-    job(&store.clone().at_time(midnight(2)), FOUR).declare().await.unwrap();
-    assert_eq!(cron(&store, &[line(THREE, 2..=3), line(FOUR, 2..=3)]).await, "2@03 2@04 3@03 3@04");
-    // A third is no edit of either.
-    assert_eq!(cron(&store, &[line(TWO, 4..=4), line(THREE, 4..=4), line(FOUR, 4..=4)]).await, "4@02 4@03 4@04");
+    cron(&store, &[line(THREE, 1..=2)]).await;
+    job(&store.clone().at_time(midnight(2) + 3 * HOUR + 30 * MINUTE), FOUR).declare().await.unwrap();
+    assert_eq!(cron(&store, &[line(FOUR, 2..=4)]).await, "3@04 4@04");
+    assert!(passes_check(&store, 4).await);
 }
 
 #[tokio::test(start_paused = true)]
-async fn second_line_of_another_shape_is_left_alone() {
-    check(&[line(THREE, 6..=8), line("0 4 * * 0", 6..=8)], "6@03 7@03 7@04 8@03", true).await;
-    check(&[line("0 3 * * 1-5", 5..=8), line("0 5 * * 6,0", 5..=8)], "5@03 6@05 7@05 8@03", true).await;
-    check(&[line(THREE, 1..=2), line("0 4,16 * * *", 2..=2)], "1@03 2@03 2@04 2@16", true).await;
-    // The first line dies.
-    check(&[line("0 3 * * 1-5", 5..=5), line("0 5 * * 6,0", 5..=8)], "5@03 6@05 7@05", false).await;
-
-    let store = store();
-    succeed(store.locks().lock("job").once_per(Period::DAY)).await;
-    succeed(job(&store, THREE)).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn second_line_ends_no_failure_of_the_first() {
+async fn contest_outlasts_a_deployment_but_not_a_replacement() {
     let store = TestStore::new();
-    start(job(&store.clone().at_time(midnight(7) + 3 * HOUR), THREE)).await.fail("broken").await.unwrap();
-    assert_eq!(cron(&store, &[line("0 4 * * 0", 7..=7)]).await, "7@04");
-    assert!(!passes_check(&store, 7).await);
+    cron(&store, &[line(THREE, 1..=16), line(WEEKLY, 1..=16)]).await;
+    let operator = store.clone().at_time(midnight(17));
+    for text in [WEEKLY, THREE] {
+        job(&operator, text).declare().await.unwrap();
+        sleep(MINUTE).await;
+    }
+    assert_eq!(state_at(&store, midnight(17) + HOUR).await, JobState::Contested);
+    job(&operator, THREE).declare_replacing(&schedule(WEEKLY, "UTC")).await.unwrap();
+    assert_eq!(state_at(&store, midnight(17) + HOUR).await, JobState::Succeeded);
 }
 
 #[tokio::test(start_paused = true)]
-async fn loop_of_another_shape_hides_no_miss() {
-    let store = store();
-    let weekly = || job(&store, "0 4 * * 1").catch_up();
-    assert!(repeat_for(1, weekly()).await.is_empty());
-    assert!(repeat_for(90, job(&store, THREE)).await.is_empty());
-    assert!(!store.locks().job_health("job", None).await.unwrap().iter().all(|status| status.state.is_healthy()));
-    assert_eq!(repeat_for(1, weekly()).await, ["04:00"]);
+async fn period_and_ids_leave_the_schedule_alone() {
+    let store = TestStore::new();
+    for day in 6..=15 {
+        let expected = if day % 7 == 0 { format!("{day}@04") } else { String::new() };
+        assert_eq!(cron(&store, &[line(WEEKLY, day..=day)]).await, expected);
+        let locks = store.clone().at_time(midnight(day) + 15 * HOUR).locks();
+        succeed(locks.lock("job").once_per(Period::DAY)).await;
+        succeed(locks.lock("job").once_for(day.to_string())).await;
+    }
+    assert!(passes_check(&store, 15).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn period_takes_the_place_of_another_period() {
+    let store = TestStore::new();
+    for (day, period) in [(6, "1d"), (7, "1d"), (8, "1w"), (15, "1w")] {
+        let locks = store.clone().at_time(midnight(day) + 15 * HOUR).locks();
+        succeed(locks.lock("job").once_per(period.parse().unwrap())).await;
+    }
+    assert_eq!(state_at(&store, midnight(18)).await, JobState::Succeeded);
+}
+
+#[tokio::test(start_paused = true)]
+async fn loop_catches_up_no_time_that_has_run_or_was_never_planned() {
+    let store = TestStore::new();
+    cron(&store, &[line(WEEKLY, 7..=7)]).await;
+    let wednesday_noon = store.clone().at_time(midnight(10) + 12 * HOUR);
+    assert!(repeat_for(1, job(&wednesday_noon, THREE).catch_up()).await.is_empty());
+
+    // The run of 03:00 has lost its record by then.
+    let store = TestStore::new().at_time(midnight(1) + 2 * HOUR);
+    repeat_for(7 * 60 + 2, job(&store, "*/5 * * * *")).await;
+    assert!(repeat_for(1, job(&store, THREE).catch_up()).await.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -197,13 +272,12 @@ async fn undone_edit_repeats_no_run_that_was_caught_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn line_that_only_runs_by_hand_is_not_edited() {
+async fn run_by_hand_changes_no_schedule() {
     let store = TestStore::new();
     for day in 1..=3 {
-        if day > 1 {
-            assert_eq!(cron(&store, &[line(THREE, day..=day)]).await, format!("{day}@03"));
-        }
+        assert_eq!(cron(&store, &[line(THREE, day..=day)]).await, format!("{day}@03"));
         let planned = midnight(day) + 4 * HOUR;
-        succeed(job(&store.clone().at_time(planned + SECOND), FOUR).at(planned)).await;
+        succeed(job(&store.clone().at_time(planned + SECOND), "0 * * * *").at(planned)).await;
     }
+    assert!(passes_check(&store, 3).await);
 }

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 use crate::fixture::SECOND;
 use crate::jobs::many_ids::rewrite;
 use crate::jobs::schedules::{HOUR, MINUTE, schedule, time};
+use crate::jobs::several_lines::add_line;
 
 /// A store whose clock is at the planned time of [`hourly`].
 pub(crate) fn store() -> TestStore {
@@ -95,6 +96,8 @@ async fn covered_miss_keeps_its_mark() {
 #[tokio::test(start_paused = true)]
 async fn dropped_records_are_not_taken_for_misses() {
     let store = store();
+    job(&store, "* * * * *").declare().await.unwrap();
+    add_line(&store, "*/30 * * * * *").await;
     for _ in 0..100 {
         succeed(job(&store, "* * * * *")).await;
         succeed(job(&store, "*/30 * * * * *")).await;

@@ -46,6 +46,8 @@ mod schedules;
 #[cfg(feature = "test-util")]
 mod sequences;
 #[cfg(feature = "test-util")]
+mod several_lines;
+#[cfg(feature = "test-util")]
 mod simulated_year;
 #[cfg(feature = "test-util")]
 mod steering;

@@ -6,6 +6,7 @@ use tokio::time::sleep;
 
 use crate::jobs::health::{health, hourly, job, marks, start, store, succeed};
 use crate::jobs::schedules::{HOUR, MINUTE, schedule, time};
+use crate::jobs::several_lines::add_line;
 use crate::jobs::steering::{repeat_for, skip};
 
 async fn records_of(store: &TestStore, text: &str) -> usize {
@@ -58,6 +59,7 @@ async fn frequent_schedule_evicts_nothing_from_another_history() {
     let store = store();
     repeat_for(72 * 60, job(&store, "30 2 * * *")).await;
     job(&store, "@yearly").declare_replacing(&schedule("30 2 * * *", "UTC")).await.unwrap();
+    add_line(&store, "10 * * * *").await;
     repeat_for(70 * 60, job(&store, "10 * * * *")).await;
     assert_eq!(records_of(&store, "30 2 * * *").await, 3);
 }

@@ -12,6 +12,7 @@ use lock_core::{
 use tokio::time::{Instant, sleep};
 
 use crate::fixture::SECOND;
+use crate::jobs::several_lines::add_line;
 
 pub(crate) const MINUTE: Duration = Duration::from_secs(60);
 pub(crate) const HOUR: Duration = Duration::from_secs(3600);
@@ -74,6 +75,10 @@ async fn rewrite_as_released(store: &TestStore) {
 #[tokio::test(start_paused = true)]
 async fn different_schedules_on_one_name_each_run_once() {
     let store = store();
+    job(&store, "1d").declare().await.unwrap();
+    for text in ["1w", "1mo", "12h", "0 3 * * *", "0 3 * * 1-5", "0 3 * * mon"] {
+        add_line(&store, text).await;
+    }
     let per = |period: &str| store.locks().lock("job").once_per(period.parse().unwrap());
     let mut jobs = vec![per("1d"), per("1w"), per("1mo"), per("12h")];
     jobs.extend(["0 3 * * *", "0 3 * * 1-5", "0 3 * * mon"].map(|text| job(&store, text)));
@@ -315,6 +320,7 @@ async fn status_allows_a_grace_time_and_forgets_a_cleared_schedule() {
     sleep(DAY + 4 * MINUTE).await;
     assert_eq!(states(&store).await, [JobState::Succeeded]);
     sleep(2 * MINUTE).await;
+    add_line(&store, "5 3,15 * * *").await;
     assert!(runs(&job(&store, "5 3,15 * * *")).await);
     assert_eq!(states(&store).await, [JobState::Succeeded, JobState::Missed]);
     assert!(store.locks().clear_schedule("job", &schedule("00 03 * * *", "UTC")).await.unwrap());

@@ -73,8 +73,8 @@ pub(super) fn warn_of_dialects(text: &str) {
     }
 }
 
-/// The end of every message that proposes other times. A plain edit would add a second schedule to the job. Both would
-/// then run while the hosts' lines differ, and the old one would be reported as missed afterwards.
+/// The end of every message that proposes other times. Without a declaration, monitors would expect the old times until
+/// the new line first starts.
 fn how_to_change(old: &str) -> String {
     format!(
         "before you change the times of a job that has run, declare that with `leasehold jobs declare NAME \

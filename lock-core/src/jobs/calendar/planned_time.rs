@@ -34,7 +34,7 @@ impl PlannedTime {
         self.interval.start
     }
 
-    pub(in crate::jobs) fn distance(&self, other: &PlannedTime) -> Duration {
+    fn distance(&self, other: &PlannedTime) -> Duration {
         self.time().duration_since(other.time()).unwrap_or_else(|earlier| earlier.duration())
     }
 

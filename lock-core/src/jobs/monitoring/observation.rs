@@ -51,7 +51,7 @@ impl Observation<'_> {
             since,
             is_waiting: false,
             term: None,
-            is_replaced: false,
+            is_superseded: false,
         }
     }
 

@@ -40,7 +40,7 @@ impl<G: Guard> Job<G> {
     /// was missed while all hosts were down takes place late.
     ///
     /// A time from before the store knew the schedule is not caught up, because it may have run elsewhere. So a new job
-    /// waits for its next planned time, unless it [replaces](Job::declare_replacing) a schedule that had the same run
+    /// waits for its next planned time, unless it [takes the place](Job::declare) of a schedule that had the same run
     /// outstanding. To run the latest time anyway, start it [by hand](Job::at).
     #[must_use]
     pub fn catch_up(self) -> Self {

@@ -6,18 +6,11 @@ use super::definition::Definitions;
 use crate::jobs::calendar::Schedule;
 use crate::types::duration_text::format_duration;
 
-/// The limit that the job should keep if `schedule` is declared in place of another.
+/// The limit that the job should keep if the replaced `schedule` is declared again.
 pub(in crate::jobs) fn grace_to_keep(definitions: &Definitions, schedule: &Schedule) -> Option<Duration> {
-    let grace_ms = match definitions.get(schedule.text()) {
-        Some(own) if own.is_replaced() => {
-            let in_force = definitions.monitored_as(own).and_then(|successor| successor.grace_ms);
-            in_force.or(own.grace_ms)
-        }
-        Some(own) if own.grace_ms.is_some() => own.grace_ms,
-        // Only the operator knows which schedule it replaces. The longest limit raises no false alert.
-        _ => definitions.iter().filter(|other| other.is_active()).filter_map(|other| other.grace_ms).max(),
-    };
-    grace_ms.map(Duration::from_millis)
+    let own = definitions.get(schedule.text())?;
+    let in_force = definitions.monitored_as(own).and_then(|successor| successor.grace_ms);
+    in_force.or(own.grace_ms).map(Duration::from_millis)
 }
 
 /// The option, after a space, that an advised `jobs declare` needs to keep this limit. Without it, the limit is removed.

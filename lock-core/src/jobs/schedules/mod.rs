@@ -3,7 +3,7 @@
 //! A `definition` has the facts about one schedule. Each change ends a `term`, which the successor keeps. A `history`
 //! joins these terms with the records. `changes` has the edits of the stored text, and `declare` their public methods.
 //!
-//! Start with [`history`], which defines these words and follows one job through three changes.
+//! Start with [`history`], which defines these words and follows one job through two changes.
 
 pub(super) mod advice;
 pub(super) mod changes;
