@@ -27,7 +27,7 @@ impl Fleet {
         let app = self.connect(&mut random).await;
         let period = if self.edit_at.is_some() { self.settings.edited_period } else { self.settings.period };
         let mut periods = vec![period];
-        periods.extend(self.second_period);
+        periods.extend(self.settings.second_period);
 
         let from = app.world.date();
         let is_long = matches!(self.ending, Ending::ManyRuns | Ending::ManyFailures);

@@ -33,8 +33,6 @@ pub(super) enum Order {
 pub(super) struct Fleet {
     pub(super) hosts: Arc<Hosts>,
     pub(super) settings: Settings,
-    /// The period of another schedule on the same name.
-    pub(super) second_period: Option<Duration>,
     pub(super) edit_at: Option<Duration>,
     /// Every planned time from this one on must run.
     pub(super) calm_from: Duration,
@@ -127,7 +125,7 @@ impl Fleet {
             self.repeat(app, self.settings.edited_period, true).await;
         };
         let second = async {
-            if let Some(period) = self.second_period {
+            if let Some(period) = self.settings.second_period {
                 self.repeat(app, period, catches_up).await;
             }
         };

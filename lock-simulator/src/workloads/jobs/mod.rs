@@ -1,5 +1,5 @@
-//! Every host repeats one job on one or two schedules, while an operator declares, pauses and edits it and runs it by
-//! hand, and a clock is wrong. Once everything has settled, one [`Ending`] follows.
+//! Every host repeats one job, while an operator declares, pauses and edits it and runs it by hand, and a clock is wrong.
+//! The name may also have a stored second schedule. Once everything has settled, one [`Ending`] follows.
 //!
 //! A monitor asks for the job's health four times per period. [`Ledger`] has the rules.
 
@@ -7,6 +7,7 @@ mod ending;
 mod fleet;
 mod health;
 mod ledger;
+mod stored_lines;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -43,6 +44,7 @@ async fn run(hosts: Arc<Hosts>, mut random: Random) {
     let settings = Settings {
         period,
         edited_period: 4 * world.scenario.ttl,
+        second_period: random.one_in(3).then_some(5 * world.scenario.ttl),
         catches_up: random.one_in(2),
         attempts: random.one_of(&[1, 2, 3]),
         clock_error: random.one_of(&clock_errors),
@@ -51,8 +53,7 @@ async fn run(hosts: Arc<Hosts>, mut random: Random) {
     let fleet = Arc::new(Fleet {
         hosts: hosts.clone(),
         settings,
-        second_period: random.one_in(2).then_some(5 * world.scenario.ttl),
-        edit_at: random.one_in(3).then(|| period + random.duration_below(3 * period)),
+        edit_at: random.one_in(2).then(|| period + random.duration_below(3 * period)),
         calm_from,
         ending: Ending::choose(world.scenario.store, &mut random),
         order: Mutex::new(Order::Repeat),
@@ -61,6 +62,7 @@ async fn run(hosts: Arc<Hosts>, mut random: Random) {
         random: Mutex::new(Random::new(random.next_u64())),
     });
 
+    fleet.store_lines(&mut random).await;
     let mut tasks = JoinSet::new();
     for host in 0..hosts.count() {
         tasks.spawn(fleet.clone().run_host(host));
