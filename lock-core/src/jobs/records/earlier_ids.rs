@@ -9,8 +9,7 @@
 //! | overflowed | the same, in an [overflow record](super::overflow) | reads that first |
 //!
 //! The list is part of the job's text, so one write evicts a record and adds its digest. It is stored as the
-//! reason of a skipped record, called its *carrier*. 0.1.9 looks for it only there, and would otherwise repeat the IDs.
-//! An overflow record has a list of the same form.
+//! reason of a skipped record, called its *carrier*. An overflow record has a list of the same form.
 
 use std::fmt;
 
@@ -18,7 +17,7 @@ use super::record::{RunOutcome, RunRecord};
 use crate::types::fnv::fnv1a;
 
 /// The number of digests that stay in a job's own text. Every run writes them twice, and they take 17 KB. With fewer,
-/// 0.1.9 would repeat IDs that it skips today.
+/// a job would need the further calls and privileges for overflow records sooner.
 const IDS_KEPT: usize = 1000;
 
 /// The size at which an overflow record takes no further digest. A move may have to unite two of them in one text.
@@ -34,7 +33,7 @@ pub(crate) struct EarlierIds {
     remembered: Vec<Remembered>,
     /// True once further digests may be in the overflow records below this list.
     has_overflowed: bool,
-    /// When the last of these runs ended, so that a name with nothing else can be pruned. 0.1.9 does not keep it.
+    /// When the last of these runs ended, so that a name with nothing else can be pruned. Older texts lack it.
     last_use_ms: Option<u64>,
 }
 
@@ -220,7 +219,7 @@ impl EarlierIds {
         let Some(position) = runs.iter().position(is_carrier) else { return Some(EarlierIds::default()) };
         let carrier = runs.remove(position);
         let (overflowed, lists) = carrier.reason.split_once(';')?;
-        // 0.1.9 stores a sample of the digests that it has forgotten in the middle, and their number in front.
+        // In older texts, the front is the number of forgotten digests, and the middle is a sample of them.
         let (_, remembered) = lists.split_once(';')?;
         Some(EarlierIds {
             version: carrier.attempt,

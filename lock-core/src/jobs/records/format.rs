@@ -21,7 +21,7 @@ const FORMAT: u32 = 1;
 struct Stored<R> {
     format: u32,
     runs: Vec<R>,
-    /// 0.1.9 stores missed runs apart from `runs`, each with its position among all records. It reads either form.
+    /// Older texts have the missed runs apart from `runs`, each with its position among all records.
     #[serde(default = "Vec::new", skip_serializing)]
     missed: Vec<(usize, R)>,
     /// Likewise, skipped runs and the carrier of [`EarlierIds`].

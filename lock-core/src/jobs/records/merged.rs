@@ -207,8 +207,8 @@ impl ItemId {
         ItemId::new(run.holder, run.started_ms, &format!("{} {}", run.attempt, run.period))
     }
 
-    /// The stored counts identify the list by its carrier, without its time. With another ID, 0.1.9 would take the list
-    /// for deleted.
+    /// The stored counts identify the list by its carrier, without its time. Under another ID, the list would look
+    /// deleted.
     fn of_earlier_ids(ids: &EarlierIds) -> Option<ItemId> {
         Some(ItemId::of_run(&RunRecord { started_ms: 0, ..ids.carrier()? }))
     }
