@@ -21,6 +21,7 @@ mod move_store;
 mod name_status;
 mod obstacle;
 mod outage;
+mod period_zone;
 mod prune;
 mod realm;
 mod run;
