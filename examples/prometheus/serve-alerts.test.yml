@@ -142,12 +142,13 @@ tests:
               page_url: http://a/?filter=backup
               runbook_url: docs/guides/operators.md#job-missing
 
-  - name: findings, wrong clocks and abandoned locks fire
+  - name: findings, wrong clocks, contested jobs and abandoned locks fire
     interval: 1m
     input_series:
       - { series: 'leasehold_store_finding{instance="a", code="memory", severity="error"}', values: 1x5 }
       - { series: 'leasehold_store_finding{instance="a", code="clock", severity="warning"}', values: 1x5 }
       - { series: 'leasehold_job_unhealthy{instance="a", name="backup", state="future"}', values: 1x5 }
+      - { series: 'leasehold_job_unhealthy{instance="a", name="report", state="contested"}', values: 1x5 }
       - { series: 'leasehold_lock_abandoned{instance="a", name="ledger"}', values: 1x5 }
     alert_rule_test:
       - alertname: LeaseholdStoreError
@@ -172,6 +173,14 @@ tests:
               summary: backup has a run from the future, so a clock is wrong
               page_url: http://a/?filter=backup
               runbook_url: docs/guides/operators.md#job-from-the-future
+      - alertname: LeaseholdJobContested
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, name: report, state: contested }
+            exp_annotations:
+              summary: report is started on two schedules; update the other hosts, or give each job its own name
+              page_url: http://a/?filter=report
+              runbook_url: docs/guides/operators.md#job-contested
       - alertname: LeaseholdLockAbandoned
         eval_time: 1m
         exp_alerts:

@@ -141,6 +141,15 @@ groups:
           page_url: *page
           runbook_url: docs/guides/operators.md#job-from-the-future
 
+      - alert: LeaseholdJobContested
+        expr: leasehold:job_unhealthy{state="contested"} == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.name }} is started on two schedules; update the other hosts, or give each job its own name"
+          page_url: *page
+          runbook_url: docs/guides/operators.md#job-contested
+
       # Raise the limit above your longest work. Exclude intended holds with the server's --ignore-hold.
       - alert: LeaseholdHolderStuck
         expr: leasehold_lock_held_seconds > 3600

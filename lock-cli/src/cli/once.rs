@@ -22,6 +22,9 @@ pub(crate) struct Once {
     /// Without --repeat this does not wait for a planned time: started at noon, '0 3 * * *' runs at once, unless today's
     /// 03:00 has run.
     ///
+    /// A name has one schedule, so a start with another one changes it. Give a second job its own name, and a shared
+    /// lock with --also.
+    ///
     /// Exit with 0 if another host has this run, and with 75 if nobody could start it before the next one.
     #[arg(long, value_name = "CRON", value_parser = parse::<Schedule>, group = "once", help_heading = HEADING)]
     #[arg(conflicts_with_all = NOT_FOR_JOBS)]
@@ -89,7 +92,7 @@ leasehold jobs [OPTIONS] [NAME]...
 
 const JOBS_VERBS: &str = "\
 Without a verb, this lists the named jobs, or all of them.
-  declare  store a schedule without running it, so that its next run is expected
+  declare  store or change a job's schedule without running it, so that its next run is expected
   retire   stop monitoring a schedule or a job, until it is started again
   pause    skip the job's planned times for a while
   resume   end a pause";
@@ -102,8 +105,8 @@ leasehold clear NAME PERIOD
 #[derive(Debug, Args)]
 #[command(override_usage = JOBS_USAGE, after_help = JOBS_VERBS)]
 pub(crate) struct Jobs {
-    /// Exit with 1 if a run has failed or was missed, and no later one has succeeded; print only these problems, on
-    /// standard error
+    /// Exit with 1 if a run has failed or was missed and no later one has succeeded, or if two schedules contest a job;
+    /// print only these problems, on standard error
     #[arg(long)]
     pub(crate) check: bool,
     /// With --check, also fail for a failure or a miss this recent, even if a success has followed
@@ -116,7 +119,7 @@ pub(crate) struct Jobs {
     /// With declare or retire, the schedule, as in `run --schedule`
     #[arg(long, value_name = "CRON", value_parser = parse::<Schedule>, conflicts_with_all = ["check", "json", "pause_for"])]
     pub(crate) schedule: Option<Schedule>,
-    /// With declare, end this schedule, so that hosts which still have it skip their starts
+    /// With declare, make the hosts that still have this schedule skip their starts
     #[arg(long, value_name = "CRON", value_parser = parse::<Schedule>, requires = "schedule")]
     #[arg(conflicts_with_all = ["check", "json", "pause_for"])]
     pub(crate) replaces: Option<Schedule>,

@@ -44,7 +44,7 @@ impl<'a> Page<'a> {
     }
 
     fn start_next(&mut self) -> Running {
-        let line = self.examples.pop_front().unwrap().line.replace("/usr/local/bin/build-report", "sh build-report");
+        let line = self.examples.pop_front().unwrap().line.replace("/usr/local/bin/", "sh ");
         let mut args = Vec::new();
         for (index, part) in line.split('\'').enumerate() {
             let is_quoted = index % 2 == 1;
@@ -86,6 +86,7 @@ fn words(text: &str) -> Vec<String> {
 fn guide_to_scheduled_jobs_works_as_written() {
     let sandbox = Sandbox::new();
     std::fs::write(sandbox.path("build-report"), "echo $LEASEHOLD_PERIOD >> log").unwrap();
+    std::fs::write(sandbox.path("backup"), "echo backup $1 >> backups").unwrap();
     let mut page = Page::new(&sandbox, GUIDE);
 
     // Cron, a loop, and retries.
@@ -110,11 +111,16 @@ fn guide_to_scheduled_jobs_works_as_written() {
     }
     assert_eq!(page.host.exec(&["jobs", "--check", "nightly-report"]).code, Some(1));
 
+    // Two jobs on a Sunday.
+    page.run_next("03-29T03:00", 0);
+    page.run_next("03-29T04:00", 0);
+    assert_eq!(sandbox.read("backups"), "backup\nbackup --full\n");
+
     // Another time and another zone.
     assert_eq!(page.run_night("03-30", "true").code, Some(0));
     page.run_next("03-30T03:30", 0);
     page.run_next("03-30T12:00", 0);
-    assert_eq!(page.host.exec(&["jobs", "--check", "--since", "7d"]).code, Some(0));
+    assert_eq!(page.host.exec(&["jobs", "--check", "--since", "7d", "nightly-report"]).code, Some(0));
 
     // Both rounds of a switch share one run.
     for time in ["03-31T03:00", "03-31T03:10", "03-31T09:00"] {

@@ -9,7 +9,7 @@ use crate::command::schedules::{Host, assert_message, assert_silent};
 const AT_THREE: &str = "--schedule '0 3 * * *'";
 const AT_FOUR: &str = "--schedule '0 4 * * *'";
 const MOVE_TO_FOUR: &str = "--schedule '0 4 * * *' --replaces '0 3 * * *'";
-/// It plans other days, so it is not taken for an edit. The job's days in these tests are weekdays.
+/// The job's days in these tests are weekdays.
 const WEEKDAYS_AT_FOUR: &str = "--schedule '0 4 * * 1-5'";
 const WORK: &str = "echo $LEASEHOLD_PERIOD >> log";
 
@@ -58,10 +58,10 @@ impl<'a> Operator<'a> {
         self.succeed(&format!("-q jobs declare job {options}"))
     }
 
-    /// Returns the messages of a loop that catches up on a second schedule, which nobody has declared.
+    /// Returns the messages of a loop that catches up on a new schedule, which nobody has declared.
     fn start_loop_at_four(&self) -> String {
         let repeating = self.host.start(&["--schedule", "0 4 * * 1-5", "--repeat", "--catch-up"], WORK);
-        until("the new schedule", || (self.exec("jobs").out.lines().count() == 2).then_some(()));
+        until("the new schedule", || self.exec("jobs").out.contains("0 4 * * 1-5").then_some(()));
         repeating.signal(Signal::TERM);
         repeating.end().err
     }
@@ -150,11 +150,12 @@ fn failed_run_is_repeated_with_its_id() {
 }
 
 #[test]
-fn alert_after_an_undeclared_edit_ends_without_a_run() {
+fn alert_for_an_old_line_beside_its_edit_ends_without_a_run() {
     for hour in [2, 4] {
         for case in ["was changed, run", "no longer used, run"] {
             let sandbox = Sandbox::new();
             let operator = Operator::after_first_night(&sandbox);
+            operator.at("01T12:00").host.add_line(&format!("0 {hour} * * 1-5"));
             let new = format!("'0 {hour} * * 1-5'");
             assert_silent(operator.at(&format!("02T0{hour}:00")).run(&format!("--schedule {new}")));
             let advice = operator.at("02T10:00").alert();
@@ -165,11 +166,12 @@ fn alert_after_an_undeclared_edit_ends_without_a_run() {
 }
 
 #[test]
-fn failure_before_an_undeclared_edit_ends_without_a_run_and_keeps_the_limit() {
+fn failure_of_an_old_line_beside_its_edit_ends_without_a_run_and_keeps_the_limit() {
     let sandbox = Sandbox::new();
     let operator = Operator::new(&sandbox, "UTC");
     let failed = operator.at("01T03:00").exec(&format!("run {AT_THREE} --missed-after 90m job -- false"));
     assert_eq!(failed.code, Some(1));
+    operator.host.add_line("0 4 * * 1-5");
     assert_silent(operator.at("01T04:00").run(&format!("{WEEKDAYS_AT_FOUR} --missed-after 90m")));
     let advice = operator.at("01T10:00").alert();
     operator.succeed(&command_after(&advice, "was changed, run").replace("NEW", "'0 4 * * 1-5'"));
@@ -177,22 +179,62 @@ fn failure_before_an_undeclared_edit_ends_without_a_run_and_keeps_the_limit() {
 }
 
 #[test]
-fn second_line_that_is_taken_for_an_edit_runs_with_again() {
+fn second_line_runs_with_again_and_then_under_its_own_name() {
     let sandbox = Sandbox::new();
     let operator = Operator::after_first_night(&sandbox);
     let warning = operator.at("01T04:00").run(&format!("-q {AT_FOUR}")).err;
     operator.assert_healthy_after(&[1]);
-    assert_silent(operator.run(&format!("{AT_FOUR} {}", between(&warning, "run it with ", ";"))));
+    assert_silent(operator.run(&format!("{AT_FOUR} {}", between(&warning, "anyway, use ", ";"))));
+    operator.assert_healthy_after(&[1, 1]);
+
     assert_silent(operator.at("02T03:00").run(AT_THREE));
-    assert_silent(operator.at("02T04:00").run(AT_FOUR));
-    operator.assert_healthy_after(&[1, 1, 2, 2]);
+    assert_message(operator.at("02T04:00").run(&format!("-q {AT_FOUR}")), 0, "a name has one schedule");
+    let advice = operator.alert();
+    assert!(advice.contains("on both '0 4 * * *' and '0 3 * * *'"), "{advice}");
+    assert_eq!(operator.exec("jobs").out.split('\t').nth(2), Some("contested"));
+
+    let also = between(&advice, "a shared lock with ", ";");
+    assert_silent(operator.at("03T03:00").run(AT_THREE));
+    assert_silent(operator.at("03T04:00").exec(&format!("run {AT_FOUR} {also} second -- sh -c '{WORK}'")));
+    operator.at("03T12:00").assert_healthy_after(&[1, 1, 2, 3, 3]);
 }
 
 #[test]
-fn changed_period_is_retired() {
+fn stored_second_line_gets_its_own_name_without_losing_a_run() {
+    let sandbox = Sandbox::new();
+    let operator = Operator::after_first_night(&sandbox);
+    operator.host.add_line("0 4 * * *");
+    assert_silent(operator.at("01T04:00").run(AT_FOUR));
+    operator.assert_healthy_after(&[1, 1]);
+
+    let step = operator.succeed("jobs");
+    assert_eq!(step.lines().count(), 1, "{step}");
+    operator.succeed(&command_after(&step, "then run").replace("CRON", "'0 4 * * *'"));
+    let also = between(&step, "its own name with ", ",");
+    assert_silent(operator.at("02T03:00").run(AT_THREE));
+    assert_silent(operator.at("02T04:00").exec(&format!("run {AT_FOUR} {also} second -- sh -c '{WORK}'")));
+    operator.at("02T12:00").assert_healthy_after(&[1, 1, 2, 2]);
+
+    // A period is no second schedule.
+    assert_silent(operator.run("--once-per 1w"));
+    assert_eq!(operator.succeed("jobs"), "");
+}
+
+#[test]
+fn miss_from_before_an_edit_is_dismissed() {
+    let sandbox = Sandbox::new();
+    let operator = Operator::after_first_night(&sandbox);
+    operator.at("02T12:00").declare("--schedule @monthly");
+    operator.succeed(&command_after(&operator.alert(), "to dismiss it, run"));
+    operator.assert_healthy_after(&[1]);
+}
+
+#[test]
+fn old_period_beside_its_edit_is_retired() {
     let sandbox = Sandbox::new();
     let operator = Operator::new(&sandbox, "UTC");
     assert_silent(operator.at("01T03:00").run("--once-per 1d"));
+    operator.host.add_line("1w");
     assert_silent(operator.at("08T03:00").run("--once-per 1w"));
     operator.succeed(&command_after(&operator.alert(), "no longer used, run"));
     operator.assert_healthy_after(&[1, 8]);
@@ -277,31 +319,26 @@ fn undoing_a_change_keeps_the_limit() {
 }
 
 #[test]
-fn declaring_a_schedule_that_is_not_caught_up_keeps_the_limit() {
+fn loop_with_a_new_schedule_keeps_the_limit() {
     let sandbox = Sandbox::new();
     let operator = Operator::after_first_night(&sandbox);
     operator.at("01T11:00").declare(&format!("{AT_THREE} --missed-after 90m"));
-    let warning = operator.at("01T12:00").start_loop_at_four();
-    operator.succeed(&command_after(&warning, "changed, run").replace("OLD", "'0 3 * * *'"));
+    operator.at("01T12:00").start_loop_at_four();
     operator.at("02T05:20").assert_healthy_after(&[1]);
     operator.at("02T05:40").alert();
 }
 
 #[test]
-fn schedule_that_is_not_caught_up_is_declared_or_run() {
-    for is_edit in [true, false] {
-        let sandbox = Sandbox::new();
-        let operator = Operator::after_first_night(&sandbox);
-        let warning = operator.at("01T12:00").start_loop_at_four();
-        if is_edit {
-            operator.succeed(&command_after(&warning, "changed, run").replace("OLD", "'0 3 * * *'"));
-            operator.at("02T03:30").assert_healthy_after(&[1]);
-        } else {
-            let at = between(&warning, "now, use ", " in place of --repeat and --catch-up");
-            assert_silent(operator.run(&format!("{WEEKDAYS_AT_FOUR} {at}")));
-            operator.assert_healthy_after(&[1, 1]);
-        }
-    }
+fn time_that_is_not_caught_up_is_run_by_hand() {
+    let sandbox = Sandbox::new();
+    let operator = Operator::new(&sandbox, "UTC");
+    assert_silent(operator.at("01T03:00").run("--schedule '0 3 * * 1'"));
+    let warning = operator.at("03T12:00").start_loop_at_four();
+    assert!(warning.contains("a name has one schedule"), "{warning}");
+    operator.assert_healthy_after(&[1]);
+    let at = between(&warning, "now, use ", " in place of --repeat and --catch-up");
+    assert_silent(operator.run(&format!("{WEEKDAYS_AT_FOUR} {at}")));
+    operator.assert_healthy_after(&[1, 3]);
 }
 
 #[test]

@@ -46,6 +46,15 @@ impl<'a> Host<'a> {
     pub(super) fn run(&self, options: &[&str], script: &str) -> CommandOutput {
         self.start(options, script).end()
     }
+
+    /// Declares a further schedule for the job as version 0.2.0 does, which ends no other.
+    pub(super) fn add_line(&self, schedule: &str) {
+        assert_silent(self.exec(&["-q", "jobs", "declare", "other", "--schedule", schedule]));
+        let merge = "update runs set records = json_insert(records, '$.schedules[#]',
+                json((select records -> '$.schedules[0]' from runs where name = 'other'))) where name = 'job';
+            delete from runs where name = 'other'";
+        rusqlite::Connection::open(self.sandbox.path("locks.db")).unwrap().execute_batch(merge).unwrap();
+    }
 }
 
 /// Makes the latest planned time due without a run, so that a loop catches it up.
@@ -260,15 +269,41 @@ fn period_is_chosen_before_waiting_for_the_store() {
 fn once_per_takes_the_zone_of_its_first_host() {
     let sandbox = Sandbox::new();
     let (london, container) = (Host::new(&sandbox, "Europe/London"), Host::new(&sandbox, "UTC"));
-    for (host, time) in [(&london, "03-01T00"), (&london, "03-31T23"), (&container, "04-30T23"), (&london, "05-31T23")]
-    {
-        assert_silent(
-            host.at(&format!("2027-{time}:00:01Z")).run(&["--once-per", "1mo"], "echo $LEASEHOLD_PERIOD >> log"),
-        );
-    }
+    let start = |host: &Host<'_>, time: &str| {
+        host.at(&format!("2027-{time}:00:01Z")).run(&["--once-per", "1mo"], "echo $LEASEHOLD_PERIOD >> log")
+    };
+    assert_silent(start(&london, "03-01T00"));
+    assert_silent(start(&london, "03-31T23"));
+    assert_message(start(&container, "04-30T23"), 0, "runs for 2027-05-01: periods are in Europe/London");
+    assert_silent(start(&london, "05-31T23"));
     assert_eq!(sandbox.read("log"), "2027-03-01\n2027-04-01\n2027-05-01\n2027-06-01\n");
     let skipped = container.at("2027-06-01T00:00:01Z").run(&["--once-per", "1mo"], "true");
     assert!(skipped.code == Some(75) && !skipped.err.contains("--time-zone"), "{skipped:?}");
+}
+
+#[test]
+fn once_per_says_when_the_stored_zone_gives_another_period() {
+    let sandbox = Sandbox::new();
+    let (laptop, server) = (Host::new(&sandbox, "America/Los_Angeles"), Host::new(&sandbox, "UTC"));
+    let quiet = ["-q", "-E", "0", "--once-per", "1d"];
+    let hint = "periods are in America/Los_Angeles, but this host's time zone is UTC; pass the same --time-zone";
+    assert_silent(laptop.at("2027-03-01T18:00:01Z").run(&quiet, "true"));
+    assert_message(server.at("2027-03-02T03:00:01Z").run(&quiet, "false"), 0, &format!("skips a run: {hint}"));
+    assert_message(server.at("2027-03-03T03:00:01Z").run(&quiet, "true"), 0, &format!("runs for 2027-03-02: {hint}"));
+    // Both zones have the same date at noon.
+    assert_silent(server.at("2027-03-03T12:00:01Z").run(&quiet, "true"));
+    assert_silent(server.at("2027-03-04T03:00:01Z").run(&[&quiet[..], &["--time-zone", "UTC"]].concat(), "true"));
+}
+
+#[test]
+fn once_per_runs_silently_in_utc_and_for_hours_that_both_zones_share() {
+    for (first_zone, period) in [("UTC", "1d"), ("Europe/Berlin", "1h")] {
+        let sandbox = Sandbox::new();
+        assert_silent(Host::new(&sandbox, first_zone).at("2027-03-01T18:00:01Z").run(&["--once-per", period], "true"));
+        assert_silent(
+            Host::new(&sandbox, "Asia/Tokyo").at("2027-03-02T18:00:01Z").run(&["--once-per", period], "true"),
+        );
+    }
 }
 
 #[test]
@@ -290,6 +325,7 @@ fn jobs_lists_each_schedule_and_check_needs_a_known_job() {
     let host = Host::new(&sandbox, "Europe/Berlin");
     assert_message(host.exec(&["jobs", "--check"]), 1, "no job has run records");
     assert_silent(host.at("2027-03-07T03:00:01Z").run(&["--schedule", NIGHTLY], "true"));
+    host.add_line("0 4 * * 7");
     assert_eq!(host.run(&["--schedule", "0 4 * * 7"], "exit 3").code, Some(3));
 
     let jobs = host.exec(&["jobs", "--json"]).json();

@@ -70,13 +70,33 @@ fn both_versions_report_a_missed_run_until_its_schedule_is_retired() {
     });
 }
 
-/// The last release would never make an edited line active again.
 #[test]
 #[ignore = "full tier"]
-fn line_of_the_last_release_is_not_taken_for_edited() {
+fn both_versions_recognize_an_edit_of_the_time_of_day() {
+    in_both_orders(|first, second| {
+        let line = |minute| format!("run --schedule '{minute} 0 1 1 *' --time-zone UTC job -- echo ran");
+        assert_eq!(first.ok(&line(0)), "ran");
+        assert_eq!(second.ok(&line(1)), "");
+        for program in [first, second] {
+            assert_eq!(program.ok("jobs job").lines().count(), 1);
+            program.ok("jobs --check job");
+        }
+    });
+}
+
+#[test]
+#[ignore = "full tier"]
+fn two_lines_of_the_last_release_both_run() {
     let directory = tempfile::tempdir().unwrap();
     let store = format!("sqlite:{}", directory.path().join("locks.db").display());
-    let line = |time| format!("run --schedule '0 {time} 1 1 *' --time-zone UTC job -- echo ran");
-    assert_eq!(Program::released(&store).ok(&line(17)), "ran");
-    assert_eq!(Program::today(&store).ok(&line(9)), "ran");
+    let (released, today) = (Program::released(&store), Program::today(&store));
+    for period in ["50y", "100y"] {
+        released.ok(&format!("jobs declare job --schedule {period} --time-zone UTC"));
+    }
+    for period in ["50y", "100y"] {
+        let line = format!("run --schedule {period} --time-zone UTC job -- echo ran");
+        assert_eq!([today.ok(&line), released.ok(&line)], ["ran", ""]);
+    }
+    assert!(today.expect(0, "jobs job").stderr.contains("--also job"));
+    released.ok("jobs --check job");
 }

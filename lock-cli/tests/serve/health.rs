@@ -157,6 +157,29 @@ fn redis_record_from_the_future_is_unhealthy() {
 }
 
 #[test]
+fn contested_job_is_unhealthy_beside_its_failure() {
+    let store = Store::sqlite();
+    let clock = WallClock::new();
+    let hour_now = jiff::Timestamp::now().as_second() / 3600;
+    // Two daily lines, an hour apart, have each started twice.
+    for hours_ago in [36, 35, 12, 11] {
+        clock.set(-hours_ago * 3600);
+        let schedule = format!("0 {} * * *", (hour_now - hours_ago) % 24);
+        for (name, work) in [("sync", "true"), ("broken", "false")] {
+            let mut run = store.command(&["run", "--schedule", &schedule, "--time-zone", "UTC", name, work]);
+            clock.preload_into(&mut run);
+            run.output().unwrap();
+        }
+    }
+    let server = store.serve(&[]);
+    server.wait_for_sample(&unhealthy("sync", "contested"), 1.0);
+    server.wait_for_sample(&unhealthy("broken", "contested"), 1.0);
+    server.wait_for_sample(&unhealthy("broken", "failed"), 1.0);
+    let job = &scan(&server)["jobs"][1];
+    assert!(job["state"] == "contested" && job["problems"].to_string().contains("its own name"), "{job}");
+}
+
+#[test]
 fn damaged_redis_record_is_neither_missing_nor_hides_other_jobs() {
     let redis = RedisServer::start(&[]);
     let store = Store::redis(&redis);

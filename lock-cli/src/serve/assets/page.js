@@ -19,6 +19,7 @@ const STATES = {
   blocked: ["■", "warn"],
   missing: ["!", "bad"],
   future: ["»", "warn"],
+  contested: ["≠", "warn"],
   new: ["+", "muted"],
   paused: ["‖", "active"],
   skipped: ["–", "muted"],
