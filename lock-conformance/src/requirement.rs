@@ -31,6 +31,8 @@ pub(crate) enum Requirement {
     EndsSessions,
     /// The store has a token raiser.
     TokenRaiser,
+    /// Its releases can pass the lock to a waiter.
+    LeasePasser,
     /// The store keeps a record for a quorum.
     RecordStore,
     /// The store keeps run records.
@@ -46,6 +48,7 @@ pub(crate) struct Capabilities {
     pub(crate) faults: Faults,
     pub(crate) ends_sessions: bool,
     pub(crate) has_token_raiser: bool,
+    pub(crate) has_lease_passer: bool,
     pub(crate) has_record_store: bool,
     pub(crate) has_run_store: bool,
     pub(crate) queue: QueueTraits,
@@ -82,6 +85,7 @@ impl Requirement {
             },
             Requirement::RecordsSurvive(fault) => survives("records", guarantees.records_survive, fault),
             Requirement::TokenRaiser => lacks(capabilities.has_token_raiser, "no token raiser"),
+            Requirement::LeasePasser => lacks(capabilities.has_lease_passer, "passes no leases"),
             Requirement::RecordStore => lacks(capabilities.has_record_store, "no quorum record"),
             Requirement::RunStore => lacks(capabilities.has_run_store, "keeps no run records"),
             Requirement::Offers(offer) => {

@@ -117,6 +117,7 @@ impl Suite {
                 faults: self.factory.faults(),
                 ends_sessions: self.factory.ends_sessions(),
                 has_token_raiser: store.token_raiser().is_some(),
+                has_lease_passer: store.lease_passer().is_some(),
                 has_record_store: store.token_raiser().and_then(TokenRaiser::record_store).is_some(),
                 has_run_store: store.run_store().is_some(),
                 queue: QueueTraits::probe(&*store, self.deadline).await,

@@ -115,6 +115,10 @@ impl Link {
         Link { has_proxy: true, ..self }
     }
 
+    pub(crate) fn is_hostile(&self) -> bool {
+        self.scenario.hostility.is_some()
+    }
+
     /// Makes a call. Once it has been sent, a simulated server applies it even if the caller is dropped.
     pub(crate) async fn call<T: Send + 'static>(
         &self,
@@ -156,7 +160,7 @@ impl Link {
     }
 
     /// Makes a call that changes nothing, and that the server answers when `change` completes.
-    pub(crate) async fn watch(&self, change: impl Future<Output = Result<()>>) -> Result<()> {
+    pub(crate) async fn watch<T>(&self, change: impl Future<Output = Result<T>>) -> Result<T> {
         self.call_in_place("watch", change).await
     }
 

@@ -40,6 +40,7 @@ rare_paths! {
     LeaseBroken,
     LeaseLost,
     LeaseMissedByServers,
+    LeasePassed,
     MemberLostData,
     MinorityFailed,
     PausedPastValidity,

@@ -13,6 +13,7 @@ mod listing;
 mod loss;
 mod marks;
 mod names;
+mod passing;
 mod permits;
 mod publish;
 mod queue;
@@ -57,6 +58,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Case> {
         waiting::CASES,
         queue::CASES,
         waiters::CASES,
+        passing::CASES,
         withdrawal::CASES,
         unknown::CASES,
         cancellation::CASES,

@@ -10,11 +10,12 @@ use tokio::task::JoinSet;
 use tracing::Instrument as _;
 use tracing::instrument::WithSubscriber as _;
 
+use super::passing::MAX_PASS_AGE;
 use super::renewal_round::RenewalRound;
 use super::shared::Engine;
 use super::timers::{earliest, renewal_slack};
 use super::withdrawal::Withdrawal;
-use crate::contract::Session;
+use crate::contract::{Claim, Session};
 use crate::sync::locked;
 use crate::types::{LossReason, Moment};
 
@@ -48,6 +49,7 @@ impl EngineTask {
             // Each step may add work for the next: an expired lease becomes due, and a due one is withdrawn.
             self.start_renewals(&mut tasks);
             self.end_limited();
+            self.check_passed_leases(&mut tasks);
             self.start_withdrawals(&mut tasks);
             let is_orphaned = self.engine.is_orphaned.load(Ordering::SeqCst);
             if is_orphaned && !self.engine.has_work() && tasks.is_empty() {
@@ -56,7 +58,7 @@ impl EngineTask {
             }
             let next_check = locked(&self.engine.timers).next(self.engine.clock.now());
             let next_limit = locked(&self.engine.hold_limits).next();
-            let next = earliest(next_check, next_limit);
+            let next = earliest(earliest(next_check, next_limit), self.engine.asking_claims.next_check());
             tokio::select! {
                 biased;
                 Some(_) = tasks.join_next(), if !tasks.is_empty() => {}
@@ -80,6 +82,13 @@ impl EngineTask {
             if !claim.is_settled() {
                 self.engine.release_lease(claim);
             }
+        }
+    }
+
+    fn check_passed_leases(&self, tasks: &mut JoinSet<()>) {
+        let asking = self.engine.asking_claims.due(self.engine.clock.now());
+        if !asking.is_empty() {
+            tasks.spawn(release_untaken(self.engine.clone(), asking).with_current_subscriber());
         }
     }
 
@@ -139,6 +148,28 @@ impl EngineTask {
         }
         locked(&engine.timers).plan(session);
         false
+    }
+}
+
+/// Releases the leases that have been passed to these claims, unless their callers react in time.
+async fn release_untaken(engine: Arc<Engine>, asking: Vec<Claim>) {
+    let Some(passer) = engine.store.lease_passer() else { return };
+    let mut passed = Vec::new();
+    for claim in asking {
+        if let Some(number) = passer.passed_ask(&claim) {
+            passed.push((claim, number));
+        }
+    }
+    if passed.is_empty() {
+        return;
+    }
+    tokio::time::sleep(MAX_PASS_AGE).await;
+    for (claim, number) in passed {
+        if claim.close_ask_at(number) {
+            // The release may be applied late, so the caller continues with another holder.
+            claim.retire();
+            engine.withdraw(claim, None);
+        }
     }
 }
 

@@ -1,11 +1,13 @@
 //! [`Queue`]: the holders and waiters of one name.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::contract::Claim;
+use crate::contract::{Claim, PassedLease};
+use crate::sync::locked;
 use crate::types::{HeldBy, Holder, HolderInfo, Moment, Share};
 
 /// The holders and waiters of one name, in arrival order.
@@ -18,6 +20,20 @@ pub(super) struct Queue {
     entries: Vec<Entry>,
     /// In a store without a queue: the exclusive claim that waits for shared holders to leave.
     mark: Option<Box<Mark>>,
+}
+
+/// The first waiter's wish to be passed the lock.
+pub(super) struct Ask {
+    pub(super) number: u64,
+    pub(super) ttl: Duration,
+    until: Moment,
+}
+
+/// A lease that a release has granted to the first waiter.
+pub(super) struct Pass {
+    pub(super) ask: Ask,
+    pub(super) token: u64,
+    pub(super) wakeup: Arc<Wakeup>,
 }
 
 /// A waiting exclusive claim's mark. While it lasts, no new shared lease is granted, so that overlapping shared
@@ -35,6 +51,10 @@ struct Mark {
 pub(super) struct Wakeup {
     pub(super) notify: Notify,
     pub(super) is_evicted: AtomicBool,
+    /// Its last request as the first waiter.
+    ask: Mutex<Option<Ask>>,
+    /// The last lease that was passed to it.
+    pub(super) passed: Mutex<Option<PassedLease>>,
 }
 
 pub(super) struct Entry {
@@ -86,7 +106,30 @@ impl Queue {
         *last_token += 1;
         let entry = &mut self.entries[at];
         (entry.token, entry.since) = (Some(*last_token), request.now);
-        entry.token
+        if request.claim.ask().is_some() {
+            self.wake_first_waiter();
+        }
+        Some(*last_token)
+    }
+
+    /// Grants a free name to its first waiter, if that has just asked for it.
+    pub(super) fn pass(&mut self, now: Moment, last_token: &mut u64) -> Option<Pass> {
+        let first = self.entries.first_mut().filter(|first| first.token.is_none())?;
+        let wakeup = first.wakeup.clone()?;
+        let ask = locked(&wakeup.ask).take().filter(|ask| now < ask.until)?;
+        *last_token += 1;
+        first.token = Some(*last_token);
+        first.since = now;
+        first.until = LeaseEnd::Moment(now.after(ask.ttl));
+        self.wake_first_waiter();
+        Some(Pass { ask, token: *last_token, wakeup })
+    }
+
+    /// Wakes the waiter behind a new exclusive holder, so that it asks for the lock.
+    fn wake_first_waiter(&self) {
+        if let Some(wakeup) = self.entries.get(1).and_then(|entry| entry.wakeup.as_ref()) {
+            wakeup.notify.notify_one();
+        }
     }
 
     /// True if a waiting claim's mark keeps this one out.
@@ -116,6 +159,12 @@ impl Queue {
         }
         let at = self.enter(request);
         self.entries[at].wakeup.get_or_insert_with(|| wakeup.clone());
+        let claim = request.claim;
+        let is_first = at == 1 && self.entries[0].token.is_some();
+        if is_first && let Some(number) = claim.ask() {
+            let until = request.now.after(PassedLease::ASK_TTL);
+            *locked(&wakeup.ask) = Some(Ask { number, ttl: claim.ttl(), until });
+        }
         Some(at)
     }
 

@@ -11,6 +11,7 @@ mod obstacles;
 mod order;
 mod overload;
 mod panics;
+mod passing;
 mod pauses;
 mod racing_permits;
 mod releases;

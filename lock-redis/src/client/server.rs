@@ -15,7 +15,7 @@ use redis::{Pipeline, Value};
 use super::advice;
 use super::connect::Connector;
 use super::connection::{Connection, KnownRetention, OpeningReplies, Role};
-use super::watch::Subscriptions;
+use super::watch::{Channel, Subscriptions};
 use crate::error;
 use crate::layout::script::AT_CONNECT;
 use crate::layout::server_info::ServerInfo;
@@ -43,6 +43,13 @@ impl Servers {
         by_name.retain(|_, server| Arc::strong_count(server) > 1 || server.unclosed_main().is_some());
         let key = (connector.endpoint.to_string(), traffic);
         by_name.entry(key).or_insert_with(|| Arc::new(Server::new(connector, traffic))).clone()
+    }
+
+    /// The channel with this name on each connection that is subscribed to it.
+    pub(crate) fn channels(&self, name: &str) -> Vec<Arc<Channel>> {
+        let servers: Vec<_> = locked(&self.by_name).values().cloned().collect();
+        let connections = servers.iter().flat_map(|server| server.connections());
+        connections.filter_map(|connection| connection.subscriptions.find(name)).collect()
     }
 
     /// Pings the main connections, so that they do not count as idle.
@@ -99,6 +106,12 @@ impl Server {
         let mut main = locked(&self.main);
         main.take_if(|connection| connection.subscriptions.is_closed());
         main.clone()
+    }
+
+    fn connections(&self) -> Vec<Arc<Connection>> {
+        let mut connections: Vec<_> = locked(&self.extras).iter().filter_map(Weak::upgrade).collect();
+        connections.extend(locked(&self.main).clone());
+        connections
     }
 
     /// An open connection of any runtime.

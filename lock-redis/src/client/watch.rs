@@ -20,8 +20,8 @@ struct State {
     closed: bool,
 }
 
-/// One channel. Its version rises with each message, except one of the form `@recipient`, which wakes only that
-/// recipient. All channels take their versions from one counter.
+/// One channel. Its version rises with each message, except one of the form `@recipient[=content]`, which wakes
+/// only that recipient. All channels take their versions from one counter.
 #[derive(Debug)]
 pub(crate) struct Channel {
     version: watch::Sender<u64>,
@@ -42,6 +42,8 @@ struct Recipients {
 struct Recipient {
     version: watch::Sender<u64>,
     last_used: Instant,
+    /// The last content that a message had.
+    content: Option<String>,
 }
 
 /// How long a message is kept for a recipient that is not waiting.
@@ -101,9 +103,7 @@ impl Subscriptions {
             (PushKind::Message, [Value::BulkString(channel), message @ ..]) => {
                 let channel = std::str::from_utf8(channel).ok().and_then(|channel| self.find(channel));
                 match (channel, message) {
-                    (Some(channel), [Value::BulkString(text)]) if text.starts_with(b"@") => {
-                        locked(&channel.recipients).get(&text[1..]).send_replace(next_version());
-                    }
+                    (Some(channel), [Value::BulkString(text)]) if text.starts_with(b"@") => channel.deliver(&text[1..]),
                     (Some(channel), _) => channel.notify(),
                     (None, _) => {}
                 }
@@ -140,16 +140,16 @@ impl Subscriptions {
 }
 
 impl Recipients {
-    fn get(&mut self, recipient: &[u8]) -> &watch::Sender<u64> {
+    fn get(&mut self, recipient: &[u8]) -> &mut Recipient {
         let now = Instant::now();
         if self.all.len() >= self.prune_at {
             self.all.retain(|_, known| known.version.receiver_count() > 0 || now - known.last_used < MESSAGE_TTL);
             self.prune_at = 2 * self.all.len() + 64;
         }
-        let new = || Recipient { version: watch::Sender::new(0), last_used: now };
+        let new = || Recipient { version: watch::Sender::new(0), last_used: now, content: None };
         let known = self.all.entry(recipient.to_owned()).or_insert_with(new);
         known.last_used = now;
-        &known.version
+        known
     }
 }
 
@@ -162,6 +162,22 @@ impl Channel {
     pub(crate) fn notify(&self) {
         // Even without waiters, because a claim between its request and its wait must see the change.
         self.version.send_modify(|version| *version = next_version());
+    }
+
+    /// Wakes the recipient that `message` names, and keeps its content.
+    fn deliver(&self, message: &[u8]) {
+        let mut parts = message.splitn(2, |byte| *byte == b'=');
+        let mut recipients = locked(&self.recipients);
+        let recipient = recipients.get(parts.next().unwrap_or_default());
+        if let Some(content) = parts.next() {
+            recipient.content = Some(String::from_utf8_lossy(content).into_owned());
+        }
+        recipient.version.send_replace(next_version());
+    }
+
+    /// The last content that was sent to `recipient`.
+    pub(crate) fn content_for(&self, recipient: &str) -> Option<String> {
+        locked(&self.recipients).all.get(recipient.as_bytes())?.content.clone()
     }
 
     /// Waits until the version exceeds `seen`; returns at once if it does already.
@@ -179,7 +195,7 @@ impl Channel {
 
     /// Like [`changed_since`](Channel::changed_since), but a message for `recipient` also ends the wait.
     pub(crate) async fn addressed_since(&self, recipient: &str, seen: u64) {
-        let mut versions = locked(&self.recipients).get(recipient.as_bytes()).subscribe();
+        let mut versions = locked(&self.recipients).get(recipient.as_bytes()).version.subscribe();
         tokio::select! {
             biased;
             () = self.changed_since(seen) => {}

@@ -1,4 +1,4 @@
-//! Queue entries: `<holder>.<limit>.<inbox>[.<information>]`. `scripts/queue.lua` describes the queue.
+//! Queue entries, `<holder>.<limit>.<inbox>[.<information>]`, and notifications. `scripts/queue.lua` describes the queue.
 
 use lock_core::{Claim, HeldBy, HolderInfo, Share, Space};
 
@@ -33,11 +33,35 @@ pub(crate) fn waiter(space: Space, entry: &str) -> HeldBy {
     by
 }
 
+/// The argument with which a request asks to be passed the lock; empty if it does not.
+pub(crate) fn ask_number<'a>(claim: &Claim, buffer: &'a mut itoa::Buffer) -> &'a str {
+    match claim.ask() {
+        Some(number) => buffer.format(number),
+        None => "",
+    }
+}
+
+/// The content of a notification of a passed lease: `<number of the ask>.<token>.<realm>`.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct PassNotice<'a> {
+    pub(crate) ask: u64,
+    pub(crate) token: u64,
+    pub(crate) realm_id: &'a str,
+}
+
+impl PassNotice<'_> {
+    pub(crate) fn parse(text: &str) -> Option<PassNotice<'_>> {
+        let (ask, rest) = text.split_once('.')?;
+        let (token, realm_id) = rest.split_once('.')?;
+        Some(PassNotice { ask: ask.parse().ok()?, token: token.parse().ok()?, realm_id })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
-    use lock_core::{Contention, LockName};
+    use lock_core::{Contention, LockName, PassedLease};
 
     use super::*;
 
@@ -50,6 +74,12 @@ mod tests {
             assert_eq!((by.holder, by.share, by.info), (Some(claim.holder()), Share::Read, Some(info.clone())));
         }
         assert_eq!(waiter(Space::Locks, "other").holder, None);
+    }
+
+    #[test]
+    fn script_ask_ttl_matches_the_core() {
+        let factor = PassedLease::ASK_TTL.as_micros() / Contention::ENTRY_TTL.as_millis();
+        assert!(include_str!("scripts/queue.lua").contains(&format!("local ASK_TTL = ENTRY_TTL * {factor}\n")));
     }
 
     #[test]

@@ -33,7 +33,7 @@ impl Script {
 macro_rules! lua {
     (request_function) => {
         concat!(
-            "local function request(lock, counter, tombstone, queue_key, holder, ttl, ending, known, new, place, entry)\n",
+            "local function request(lock, counter, tombstone, queue_key, holder, ttl, ending, known, new, place, number, entry)\n",
             lua!(request),
             "end\n"
         )
@@ -53,11 +53,11 @@ macro_rules! scripts {
     };
 }
 
-// `lease` needs `read`; `next_token` and `owns` need `compare`.
+// `lease` needs `read`; `next_token`, `owns` and `pass` need `compare`.
 scripts! {
     REQUEST, "acquiring a lock": [
         "local lock, counter, tombstone, queue_key = KEYS[1], KEYS[2], KEYS[3], KEYS[4]"
-        "local holder, ttl, ending, known, new, place, entry = unpack(ARGV)"
+        "local holder, ttl, ending, known, new, place, number, entry = unpack(ARGV)"
         read compare next_token queue request
     ]
     REQUEST_ALL, "acquiring a lock": [read lease compare next_token queue request_function request_all]
@@ -65,13 +65,14 @@ scripts! {
     RENEW, "renewing": [read renew]
     RENEW_SHARES, "renewing": [read lease renew_shares]
     RELEASE, "releasing a lock": [
-        "local lock, queue_key, tombstone, owner, entry, ms = KEYS[1], KEYS[2], KEYS[3], ARGV[1], ARGV[2], ARGV[3]"
-        read compare owns queue release
+        "local lock, queue_key, counter, tombstone = KEYS[1], KEYS[2], KEYS[3], KEYS[4]"
+        "local owner, entry, ms = ARGV[1], ARGV[2], ARGV[3]"
+        read compare owns pass queue release
     ]
     RELEASE_SHARE, "releasing a shared lock": [read lease compare owns queue release_share]
     BATCH, "acquiring and releasing locks": [
-        read compare next_token owns queue request_function
-        "local function release(lock, queue_key, owner, entry, tombstone, ms)" release "end" batch
+        read compare next_token owns pass queue request_function
+        "local function release(lock, queue_key, counter, owner, entry, tombstone, ms)" release "end" batch
     ]
     CONVERT, "converting a lease": [read lease compare next_token queue convert]
     PUBLISH, "publishing a value": [read lease publish]

@@ -13,6 +13,7 @@ use super::tokens::{Counter, TokenReply, Tokens};
 use crate::client::Client;
 use crate::client::connection::Reply;
 use crate::layout::keys::Keys;
+use crate::layout::queue::ask_number;
 use crate::layout::record::{holder_prefix, info_suffix, millis, owner, tombstone_ttl_ms, with_since};
 use crate::layout::reply::status;
 use crate::layout::script::{self, Call};
@@ -153,6 +154,9 @@ impl SlotBatcher {
         }
         for claim in claims(withdrawals) {
             command.arg(tombstone_ttl_ms(claim));
+        }
+        for claim in claims(requests) {
+            command.arg(ask_number(claim, &mut itoa::Buffer::new()));
         }
         call
     }

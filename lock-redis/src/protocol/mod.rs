@@ -4,6 +4,7 @@ pub(crate) mod acquire;
 mod batch;
 mod claim;
 pub(crate) mod convert;
+pub(crate) mod passing;
 pub(crate) mod plain_read;
 pub(crate) mod publish;
 mod queue;

@@ -4,8 +4,8 @@
 //!
 //! | state | what the script does |
 //! |---|---|
-//! | holding | deletes the lease, or replaces it with a vacancy that lasts for `linger` |
-//! | waiting | deletes the claim's queue entry and mark |
+//! | holding | deletes the lease, [passes](super::passing) the lock on, or leaves a vacancy that lasts for `linger` |
+//! | waiting | deletes the claim's queue entry, ask and mark |
 //! | in doubt: a request may still arrive | also writes a tombstone, which rejects that request |
 //!
 //! Invariants:
@@ -80,10 +80,11 @@ fn plain_call(cx: &Context, claim: &Claim, slot: u16, may_arrive_late: bool) -> 
     let key = cx.keys.of_claim(claim);
     let queue = cx.keys.queue_of(claim);
     let entry = cx.queue.entry_to_delete(claim);
+    let counter = cx.tokens.counter(&cx.keys, slot).key;
     if !may_arrive_late {
-        return Call::new(&script::RELEASE, slot, &[key, queue], (owner(claim), entry));
+        return Call::new(&script::RELEASE, slot, &[key, queue, counter], (owner(claim), entry));
     }
-    let keys = [key, queue, cx.keys.tombstone(slot, tombstone_id(claim))];
+    let keys = [key, queue, counter, cx.keys.tombstone(slot, tombstone_id(claim))];
     Call::new(&script::RELEASE, slot, &keys, (owner(claim), entry, tombstone_ttl_ms(claim)))
 }
 
@@ -106,7 +107,8 @@ fn general_call(cx: &Context, claim: &Claim, linger: Duration, last_key: LastKey
 }
 
 /// Releases with only the keys that exist, since a migrating slot refuses a call that names an absent one.
-/// A mark or a queue entry is left to expire, and without a tombstone the claim stays in doubt.
+/// A mark or a queue entry is left to expire, and without a tombstone the claim stays in doubt. If that entry has
+/// just asked for the lock, a release may still pass it one, which then blocks the name for its TTL.
 async fn release_in_migration(cx: &Context, claim: &Claim, linger: Duration) -> Result<bool> {
     const NEEDS_SHARES: i64 = -1;
     let client = cx.client()?;

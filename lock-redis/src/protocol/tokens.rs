@@ -84,6 +84,16 @@ impl Tokens {
         is_plausible
     }
 
+    /// Records a token from a message. Returns `None` if it is not of the current realm, or is too far ahead of the tokens
+    /// that replies have shown.
+    pub(crate) fn record_if_plausible(&self, id: &str, slot: u16, number: u64) -> Option<FencingToken> {
+        let (current_id, highest) = self.snapshot(slot);
+        if *current_id != *id || number > highest.saturating_add(MAX_TOKEN_LEAD) {
+            return None;
+        }
+        Some(self.record(id, slot, number))
+    }
+
     /// Records a token that was granted in the realm `id`.
     pub(crate) fn record(&self, id: &str, slot: u16, number: u64) -> FencingToken {
         let mut state = locked(&self.0);

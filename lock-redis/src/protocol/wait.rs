@@ -1,19 +1,22 @@
 //! Waiting for a release, or for a claim's turn in the queue.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join;
 use lock_core::{Claim, Contention, PollInterval, Result};
 
 use super::Context;
-use super::claim::state;
+use super::claim::{Position, state};
+use crate::client::watch::Channel;
 
 /// The longest retry interval of a first waiter that cannot be notified.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The shortest one, for the first waiter in a queue that moves.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-pub(crate) async fn wait(cx: &Context, claim: &Claim, held: &Contention) -> Result<()> {
+/// Returns the inbox on the lock's node, if the claim has listened to it.
+pub(crate) async fn wait(cx: &Context, claim: &Claim, held: &Contention) -> Result<Option<Arc<Channel>>> {
     if !cx.is_notified() {
         return std::future::pending().await;
     }
@@ -27,21 +30,22 @@ pub(crate) async fn wait(cx: &Context, claim: &Claim, held: &Contention) -> Resu
     };
     if !held.has_leased_entry {
         releases.await?.changed_since(held.version).await;
-        return Ok(());
+        return Ok(None);
     }
     let holder = String::from(claim.holder());
-    let is_first = state(claim).is_first;
-    if is_first {
+    let position = state(claim).position;
+    if position == Position::First {
         // The holder may not know the queue, and then announces its release only on the name's channel.
         let (releases, inbox) = try_join(releases, node.subscribe(&cx.queue.inbox)).await?;
         tokio::select! {
             () = releases.changed_since(held.version) => {}
             () = inbox.addressed_since(&holder, held.version) => {}
         }
-    } else {
-        node.subscribe_instead_of(&cx.queue.inbox, &key).await?.addressed_since(&holder, held.version).await;
+        return Ok(Some(inbox));
     }
-    Ok(())
+    let inbox = node.subscribe_instead_of(&cx.queue.inbox, &key).await?;
+    inbox.addressed_since(&holder, held.version).await;
+    Ok(Some(inbox))
 }
 
 /// The polling interval of a waiter with `rank` entries ahead.

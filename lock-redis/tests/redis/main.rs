@@ -24,6 +24,7 @@ mod maintenance;
 mod membership;
 #[cfg(feature = "redis-connection")]
 mod own_connection;
+mod passing;
 mod queue;
 mod redis_cli;
 mod redlock;

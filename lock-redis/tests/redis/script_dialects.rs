@@ -78,7 +78,7 @@ fn granted_permit_is_stored_although_keys_expire_during_the_script() {
 fn lock_that_expires_during_a_script_is_neither_unprotected_nor_endless() {
     const REQUEST: &[&str] = &["read", "compare", "next_token", "queue", "request"];
     const GIVEN: &str = " local lock, counter, tombstone, queue_key = unpack(KEYS)
-        local holder, ttl, ending, known, new, place, entry = unpack(ARGV)";
+        local holder, ttl, ending, known, new, place, number, entry = unpack(ARGV)";
     let server = RedisServer::start(&[]);
     let hold = || server.cli(&["SET", "lock", &format!("{FIRST}.1"), "PX", OLD_TTL]);
     for nth in 1..5 {
@@ -86,7 +86,13 @@ fn lock_that_expires_during_a_script_is_neither_unprotected_nor_endless() {
 
         hold();
         let keys = ["lock", "counter", "tombstone", "queue"];
-        run(&server, &(prelude.clone() + GIVEN), REQUEST, &keys, &[&format!("{FIRST}."), NEW_TTL, "", "0", "1", ""]);
+        run(
+            &server,
+            &(prelude.clone() + GIVEN),
+            REQUEST,
+            &keys,
+            &[&format!("{FIRST}."), NEW_TTL, "", "0", "1", "", ""],
+        );
         let remaining: i64 = server.cli(&["PTTL", "lock"]).parse().unwrap();
         assert!(remaining > OLD_TTL.parse::<i64>().unwrap(), "call {nth} of a repeated request left {remaining} ms");
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::runtime;
 
-use crate::contract::{Attempt, Claim, Contention, Lease, StoreCall};
+use crate::contract::{Attempt, Claim, Contention, Lease, PassedLease, StoreCall};
 use crate::observe::ClassMeter;
 use crate::types::{Moment, Share};
 
@@ -29,7 +29,7 @@ pub(in crate::engine) enum Step {
     /// A request is in flight. The validity of a grant counts from `sent`, whichever waiter receives it.
     Requesting { call: StoreCall<Attempt>, sent: Moment },
     /// It was refused, and waits for the store's `hint`, or until `retry_at`.
-    Refused { hint: Option<StoreCall<()>>, retry_at: Moment },
+    Refused { hint: Option<StoreCall<Option<PassedLease>>>, retry_at: Moment },
     /// The store has granted it, and no caller has accepted the lease yet.
     Granted { lease: Lease, sent: Moment },
 }
@@ -43,6 +43,8 @@ pub(in crate::engine) struct Handover {
     pub(in crate::engine) claim: Claim,
     pub(in crate::engine) step: Step,
     pub(in crate::engine) refusal: Option<Arc<Contention>>,
+    /// When its latest request was sent, if that asked for the lock.
+    pub(in crate::engine) asked_at: Option<Moment>,
     /// True if the store may have a lease or a queue entry of this claim.
     pub(in crate::engine) may_be_known: bool,
     /// The runtime whose timers and connections the hint uses.

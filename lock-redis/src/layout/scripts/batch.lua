@@ -1,17 +1,18 @@
 -- Runs concurrent releases and requests. In the common case each lock to release is held by the
--- releasing holder and each requested lock is free, so one command serves all of them. Otherwise they
--- run one by one. If one fails, its reply is 'alone': it had no effect, and must be sent separately.
+-- releasing holder, each requested lock is free and nobody waits, so one command serves all of them. Otherwise
+-- they run one by one. If one fails, its reply is 'alone': it had no effect, and must be sent separately.
 -- KEYS: counter; requested locks; their tombstones; their queues; locks to release; their queues;
 -- tombstones of the leading releases.
 -- ARGV: highest token known, number of requests, number of releases that leave a tombstone; holder,
 -- TTL, info suffix and place of each request, where '=' repeats the previous suffix; each releasing
--- owner; the queue entry of each; TTL of each tombstone in ms.
+-- owner; the queue entry of each; TTL of each tombstone in ms; the number with which each request asks.
 -- Returns a token or the reply of `request` for each request, then 1 or 0 for each release.
 local requested, withdrawn = tonumber(ARGV[2]), tonumber(ARGV[3])
 local locks, tombstones, queues, released = 1, 1 + requested, 1 + 2 * requested, 1 + 3 * requested
 local count, holders = (#KEYS - released - withdrawn) / 2, 3 + 4 * requested
 local released_queues, released_end = released + count, released + 2 * count
 local entries, tombstone_ttls = holders + count, holders + 2 * count
+local numbers = tombstone_ttls + withdrawn
 local answers = {}
 
 local function one_by_one(from, to, call)
@@ -24,10 +25,13 @@ local function one_by_one(from, to, call)
   end
 end
 
--- Releases come first: a request of this batch may want the same lock.
+-- Releases come first: a request of this batch may want the same lock. Returns false, without
+-- any effect, if a lock has waiters.
 local function release_all()
+  if redis.call('EXISTS', unpack(KEYS, released_queues + 1, released_end)) > 0 then
+    return false
+  end
   local values = redis.call('MGET', unpack(KEYS, released + 1, released_queues))
-  local has_waiters = redis.call('EXISTS', unpack(KEYS, released_queues + 1, released_end)) > 0
   local held, gone = {}, {}
   for at = 1, count do
     local lock = KEYS[released + at]
@@ -49,19 +53,22 @@ local function release_all()
   if #held > 0 then
     redis.call('DEL', unpack(held))
   end
-  for at = 1, has_waiters and count or 0 do
-    open_queue(KEYS[released_queues + at], ARGV[entries + at]).leave(KEYS[released + at], answers[requested + at] == 1)
-  end
+  return true
 end
 
-if count > 0 and not pcall(release_all) then
-  one_by_one(requested + 1, requested + count, function(at)
-    at = at - requested
-    -- A release without a tombstone has no key and no TTL there.
-    return release(
-      KEYS[released + at], KEYS[released_queues + at], ARGV[holders + at], ARGV[entries + at],
-      KEYS[released_end + at], ARGV[tombstone_ttls + at])
-  end)
+local function release_one(at)
+  at = at - requested
+  -- A release without a tombstone has no key there, and ignores the TTL.
+  return release(
+    KEYS[released + at], KEYS[released_queues + at], KEYS[1], ARGV[holders + at], ARGV[entries + at],
+    KEYS[released_end + at], ARGV[tombstone_ttls + at])
+end
+
+if count > 0 then
+  local done, has_released = pcall(release_all)
+  if not done or not has_released then
+    one_by_one(requested + 1, requested + count, release_one)
+  end
 end
 
 for at = 2, requested do
@@ -74,7 +81,7 @@ local function request_one(at)
   local of = 4 * at
   return request(
     KEYS[locks + at], KEYS[1], KEYS[tombstones + at], KEYS[queues + at],
-    ARGV[of], ARGV[of + 1], ARGV[of + 2], ARGV[1], '0', ARGV[of + 3])
+    ARGV[of], ARGV[of + 1], ARGV[of + 2], ARGV[1], '0', ARGV[of + 3], ARGV[numbers + at])
 end
 
 -- Takes all tokens at once and returns the one before them. If the counter is new or too low, or Lua

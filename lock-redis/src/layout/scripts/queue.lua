@@ -3,6 +3,10 @@
 -- text after a minus sign is scored by the negated time in ms at which the entry lapses. After
 -- an exclamation mark, and scored in the same way, it tells a waiter that it was evicted.
 --
+-- The first waiter may ask the next release to pass the lock to it. There is at most one such member,
+-- `+<holder>.<number>.<TTL>.<highest token>.<realm>[.<information>]`. It is scored by the negated
+-- time in microseconds at which it lapses, which makes it the lowest.
+--
 -- Returns the steps for the claim with this entry, which is empty if the claim does not queue. Only
 -- the operator's steps raise errors: without privileges or memory, locks work as if there were no queue.
 local function open_queue(key, entry)
@@ -11,6 +15,8 @@ local function open_queue(key, entry)
   -- A waiter with an inbox and `NEAR` entries ahead repeats its request only every four seconds.
   local NEAR, FAR_TTL = 8, ENTRY_TTL + 3000
   local EVICTION_TTL = 60000
+  -- In microseconds; the same as `PassedLease::ASK_TTL`.
+  local ASK_TTL = ENTRY_TTL * 125
   -- Limits the entries that a call looks at.
   local WINDOW = 128
   local arrival, now, position
@@ -75,12 +81,30 @@ local function open_queue(key, entry)
     end
   end
 
-  local function notify(other)
-    local holder, inbox = string.match(other, '^(%x+)%.%d+%.(%x+)')
+  -- The channel of a waiter's store; nil if it polls.
+  local function inbox_of(other)
+    local id = string.match(other, '^%x+%.%d+%.(%x+)')
+    return id and string.match(key, '^[^\31]*\31') .. 'inbox:' .. id
+  end
+
+  local function notify(other, content)
+    local inbox = inbox_of(other)
     if inbox then
-      redis.pcall('PUBLISH', string.match(key, '^[^\31]*\31') .. 'inbox:' .. inbox, '@' .. holder)
+      redis.pcall('PUBLISH', inbox, '@' .. string.match(other, '^%x+') .. (content or ''))
     end
     return inbox
+  end
+
+  -- The stored ask, and the time at which it lapses.
+  local function find_ask()
+    local lowest = redis.pcall('ZRANGE', key, 0, 0, 'WITHSCORES')
+    if lowest[1] and string.sub(lowest[1], 1, 1) == '+' then
+      return lowest[1], -lowest[2]
+    end
+  end
+
+  local function is_ask_of(ask, other)
+    return ask and other and string.sub(ask, 2, 34) == string.sub(other, 1, 33)
   end
 
   -- Keeps the queue for at least this long.
@@ -108,7 +132,13 @@ local function open_queue(key, entry)
   end
 
   local function delete_entry()
-    if position then
+    if not position then
+      return
+    end
+    local ask = find_ask()
+    if is_ask_of(ask, entry) then
+      redis.call('ZREM', key, entry, '-' .. entry, ask)
+    else
       redis.call('ZREM', key, entry, '-' .. entry)
     end
   end
@@ -144,8 +174,8 @@ local function open_queue(key, entry)
 
   -- Creates or extends the entry of a refused claim. `answer` is nil if nobody holds the name.
   -- Returns 'queued', the answer, the claim's rank (0 for the first waiter, -1 without an entry),
-  -- and the time until an entry that blocks it can lapse.
-  function queue.refuse(answer)
+  -- and the time until an entry that blocks it can lapse. The first waiter's `ask` is stored.
+  function queue.refuse(answer, ask)
     local rank, is_held = -1, answer ~= nil
     answer = answer or queue.reserved()
     if entry ~= '' then
@@ -166,6 +196,13 @@ local function open_queue(key, entry)
           keep(ttl)
         end
         rank = is_far and 2 or first and 1 or 0
+        if ask and not first then
+          local earlier = find_ask()
+          if earlier then
+            redis.call('ZREM', key, earlier)
+          end
+          redis.call('ZADD', key, -(arrival + ASK_TTL), ask)
+        end
         -- Only a waiter that polls needs more, to choose its interval.
         if first and polls then
           rank = #redis.call('ZRANGEBYSCORE', key, 0, position - 1, 'LIMIT', 0, 50)
@@ -179,15 +216,46 @@ local function open_queue(key, entry)
   end
 
   -- Deletes the entry of a granted claim, and the lapsed ones that it has passed. A sharer passes
-  -- `lock` and wakes the next few waiters, since the release may not have reached them all.
-  function queue.grant(lock)
+  -- `lock` and wakes the next few waiters, since the release may not have reached them all. With
+  -- `tells_first`, the waiter that is now first is woken in any case, so that it asks for the lock.
+  function queue.grant(lock, tells_first)
     attempt(function()
       delete_lapsed()
       delete_entry()
       if lock and position then
-        wake(lock, position, 4, false)
+        wake(lock, position, 4, tells_first)
       end
     end)
+  end
+
+  -- Calls `grant` with the first waiter's ask, if that is fresh. If it returns a notification, the
+  -- waiter has the lock, and this returns true.
+  function queue.pass(grant)
+    local is_passed = false
+    -- Not an `attempt`: if passing fails, as it does without memory, the waiter must still be woken.
+    pcall(function()
+      local ask, lapses_at = find_ask()
+      -- One from before a backward clock step has lapsed too.
+      if not ask or lapses_at <= arrival or lapses_at > arrival + ASK_TTL then
+        return
+      end
+      walk(nil, function() return true end)
+      if not is_ask_of(ask, first) then
+        return
+      end
+      -- A message for nobody shows whether the waiter's process is still connected.
+      if redis.call('PUBLISH', inbox_of(first), '@') == 0 then
+        return
+      end
+      local content = grant(ask)
+      if content then
+        is_passed = true
+        notify(first, content)
+        delete_lapsed()
+        redis.call('ZREM', key, first, '-' .. first, ask)
+      end
+    end)
+    return is_passed
   end
 
   -- Deletes the entry, and wakes the waiters that this unblocks. `has_ended` means that a lease has

@@ -1,7 +1,8 @@
 -- Acquires a free lock, renews it if this holder has it, or returns what blocks the request.
 -- Given: lock, counter, tombstone, queue_key, holder, ttl, ending (the info suffix after the token),
 -- known (the highest token seen), new ('1' if the counter may be new), place (the middle of the queue
--- entry; empty for a claim that does not queue), and optionally the whole entry.
+-- entry; empty for a claim that does not queue), number (with which it asks to be passed the lock;
+-- empty if it does not), and optionally the whole entry.
 local queue
 if redis.call('EXISTS', lock, tombstone, queue_key) > 0 then
   local value, failed = read(lock)
@@ -36,17 +37,20 @@ if redis.call('EXISTS', lock, tombstone, queue_key) > 0 then
     -- The caller uses the counter to check that this token is plausible.
     local reached = redis.pcall('GET', counter)
     local held = {'held', value, redis.call('PTTL', lock), type(reached) == 'string' and reached}
-    return queue and queue.refuse(held) or held
+    local ask = number ~= ''
+      and '+' .. holder .. table.concat({number, ttl, known, string.sub(counter, -32)}, '.') .. ending
+    return queue and queue.refuse(held, ask) or held
   elseif not queue.ahead(0, 1) then
     return queue.refuse()
   end
 end
-local text, raised, number = next_token(counter, known, new)
+local text, raised, exact = next_token(counter, known, new)
 if not text then
   return {'new'}
 end
 redis.call('SET', lock, holder .. text .. ending, 'PX', ttl)
 if queue then
-  queue.grant()
+  -- The next waiter probably has the same options, and so can ask if this one did.
+  queue.grant(number ~= '' and lock, true)
 end
-return number or {'granted', text, raised}
+return exact or {'granted', text, raised}

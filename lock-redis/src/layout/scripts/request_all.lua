@@ -5,7 +5,7 @@
 -- ms or 0 for none, 1 if a value is published.
 local lock, counter, tombstone, shares, mark, queue_key = unpack(KEYS)
 local holder, ttl, ending, known, new, entry, mark_ms, shows = unpack(ARGV)
-local answer = request(lock, counter, tombstone, queue_key, holder .. '.', ttl, ending, known, new, entry, entry)
+local answer = request(lock, counter, tombstone, queue_key, holder .. '.', ttl, ending, known, new, entry, '', entry)
 local waiting = redis.call('GET', mark)
 if type(answer) == 'number' or answer[1] == 'granted' then
   if waiting == holder then

@@ -28,7 +28,7 @@ pub(crate) const WORKLOAD: Workload = Workload {
     name: "races",
     prepare,
     run: |hosts, random| Box::pin(run(hosts, random)),
-    rare_paths: &[CONVERTED, HELD_BACK, MIGRATED, TOOK_SET, AMBUSHED, RarePath::MemberLostData],
+    rare_paths: &[CONVERTED, HELD_BACK, MIGRATED, TOOK_SET, AMBUSHED, RarePath::LeasePassed, RarePath::MemberLostData],
     ..Workload::DEFAULT
 };
 
@@ -42,8 +42,11 @@ fn prepare(scenario: &mut Scenario, random: &mut Random) {
     scenario.has_drift = false;
     let quorum = Quorum { members: random.one_of(&[3, 3, 3, 5]) };
     let cas = Cas { is_notified: random.one_in(2), has_clock: !random.one_in(4) };
-    // Calls can race mainly where a lease is on several servers.
-    if random.one_in(2) {
+    // Calls can race mainly where a release grants the lock, or a lease is on several servers.
+    let passes_leases = random.one_in(6);
+    if passes_leases {
+        scenario.store = Queued;
+    } else if random.one_in(2) {
         let single = random.one_of(&[cas, cas, Queued, Polled, Sessions]);
         scenario.store = random.one_of(&[quorum, quorum, single]);
     } else {
@@ -53,7 +56,7 @@ fn prepare(scenario: &mut Scenario, random: &mut Random) {
     let host = HostPlan { latency: Duration::from_millis(4), ..HostPlan::RELIABLE };
     scenario.hosts = vec![host; random.one_of(&[2, 3])];
 
-    let ttl = Duration::from_secs(if scenario.store.is_cas() { 4 } else { random.one_of(&[1, 2]) });
+    let ttl = Duration::from_secs(if scenario.store.is_cas() || passes_leases { 4 } else { random.one_of(&[1, 2]) });
     let call_timeout = random.one_of(&[ttl / 6, ttl / 2, 2 * ttl]);
     let member_timeout = random.one_of(&[ttl / 10, ttl / 4]);
     scenario.ttl = ttl;
