@@ -4,7 +4,7 @@
 #
 #   scripts/compare.sh                      all rates; about 30 minutes, or more with a baseline
 #   scripts/compare.sh --idle               the calls of idle processes instead; about 10 minutes
-#   scripts/compare.sh --features           every feature on six stores instead; about 8 minutes, or 12 with a baseline
+#   scripts/compare.sh --features           every feature on ten stores instead, with a table of times and failed calls
 #   scripts/compare.sh --minutes 90         allow more than 60; what has not started by the limit is left out
 #   scripts/compare.sh --page               only regenerate the page from the figures in docs/performance
 #   scripts/compare.sh --store redis,etcd   only these stores
