@@ -93,7 +93,8 @@ const GRANT: &str = concat!(
 
 /// Grants each name exclusively to its only claim, or else leaves or extends that claim's mark.
 const TAKE_OVER: &str = "{lock_names};
-    set @granted = @fitting & ~(@undecided | @reserved | @taken), @marking = @occupied & ~(@undecided | @taken | @marked);
+    set @granted = @fitting & ~(@undecided | @reserved | @taken),
+        @marking = @occupied & ~(@undecided | @taken | @marked);
     {note_fences};
     update {t} force index (primary) set
             token = token + 1, state = 'held', holder = case name {each $2} end, since = utc_timestamp(6),
