@@ -14,6 +14,7 @@
 
 use std::time::Duration;
 
+use lock_core::kit::FailOver;
 use lock_core::{Claim, Contention, Lease, PassedLease, Result, Retention};
 
 use super::Context;
@@ -22,8 +23,17 @@ use crate::layout::queue::PassNotice;
 
 /// Returns true if this store's waiters can be passed a lease.
 pub(crate) fn is_possible(cx: &Context) -> bool {
+    let config = &cx.config;
     // Only a request can wait for the replicas.
-    cx.is_notified() && cx.config.wait == 0
+    if config.wait > 0 {
+        return false;
+    }
+    // A declaration covers only acknowledged writes. Such a service may hold back a reply until its write is safe, and
+    // still deliver a message at once.
+    if config.durable == Some(true) || config.failover == Some(FailOver::Synchronous) {
+        return false;
+    }
+    cx.is_notified()
 }
 
 pub(crate) async fn wait_for_lease(cx: &Context, claim: &Claim, held: &Contention) -> Result<Option<PassedLease>> {

@@ -205,8 +205,11 @@ async fn notification_that_cannot_be_true_is_only_a_hint() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn store_that_waits_for_replicas_is_passed_nothing() {
+async fn store_that_can_rely_only_on_replies_is_passed_nothing() {
     let server = RedisServer::start(&[]);
     let _replica = RedisServer::replica_of(&server, &[]);
-    assert!(open(&format!("{}?wait=1", server.url())).await.lease_passer().is_none());
+    for parameter in ["wait=1", "durable=true", "failover=synchronous"] {
+        let store = open(&format!("{}?{parameter}", server.url())).await;
+        assert!(store.lease_passer().is_none(), "{parameter}");
+    }
 }

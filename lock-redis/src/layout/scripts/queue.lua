@@ -243,7 +243,8 @@ local function open_queue(key, entry)
       if not is_ask_of(ask, first) then
         return
       end
-      -- A message for nobody shows whether the waiter's process is still connected.
+      -- A message for nobody shows whether the waiter's process is still connected. A pattern
+      -- subscriber counts too, and a waiter that has just died then blocks like one that is paused.
       if redis.call('PUBLISH', inbox_of(first), '@') == 0 then
         return
       end
