@@ -8,6 +8,7 @@ use lock_core::kit::Backoff;
 
 use super::priority::{Deferral, Priority};
 use super::snapshot::Snapshot;
+use crate::config::CasConfig;
 use crate::layout::record::{Kind, Record};
 use crate::layout::term::Term;
 
@@ -46,7 +47,7 @@ impl<V: Clone> Memory<V> {
     }
 
     /// Notes the beats of a record and of its queue, whose replies arrived before `now`.
-    pub(super) fn observe(&mut self, record: &Record, queue: Option<&Record>, now: Moment) {
+    pub(super) fn observe(&mut self, record: &Record, queue: Option<&Record>, config: &CasConfig, now: Moment) {
         // The map is rebuilt, so that beats that are gone are forgotten.
         let mut first_seen = BTreeMap::new();
         self.note_beats(record, now, &mut first_seen);
@@ -54,8 +55,8 @@ impl<V: Clone> Memory<V> {
             self.note_beats(queue, now, &mut first_seen);
         }
         self.first_seen = first_seen;
-        let for_queue = queue.map(useful_for).unwrap_or_default();
-        self.useful_until = now.after(useful_for(record).max(for_queue));
+        let for_queue = queue.map(|queue| useful_for(queue, config)).unwrap_or_default();
+        self.useful_until = now.after(useful_for(record, config).max(for_queue));
 
         if self.last_token != record.counter {
             self.last_token = record.counter;
@@ -83,22 +84,29 @@ impl<V: Clone> Memory<V> {
 }
 
 /// How long it helps to remember this state of a record.
-fn useful_for(record: &Record) -> Duration {
-    let mut longest = record.waiting.terms().map(observed_for).max().unwrap_or_default();
+fn useful_for(record: &Record, config: &CasConfig) -> Duration {
+    let mut longest = record.waiting.terms().map(|term| until_clock_proves(term, config)).max().unwrap_or_default();
     for entry in &record.entries {
+        let term = &entry.term;
+        let outlasts_memory = Duration::from_millis(term.ttl_ms) > MAX_IDLE;
         let time = match entry.kind {
             // Another client's stated end can be much later than its true one.
             Kind::Rival => MAX_IDLE,
-            // Nobody renews or releases a blocked name, so its end is all that matters.
-            Kind::Vacant if entry.term.ends_at.is_some() => Duration::ZERO,
-            _ => observed_for(&entry.term),
+            // Nobody renews or releases a blocked name, and it would be forgotten before its end could be observed.
+            Kind::Vacant if term.ends_at.is_some() && outlasts_memory => Duration::ZERO,
+            _ => until_clock_proves(term, config),
         };
         longest = longest.max(time);
     }
     longest.min(MAX_IDLE)
 }
 
-/// After its TTL, the server's clock shows that a term has ended. Without that clock, only an observation does.
-fn observed_for(term: &Term) -> Duration {
-    if term.ends_at.is_some() { Duration::from_millis(term.ttl_ms) } else { MAX_IDLE }
+/// The longest time until the server's clock proves that a term has ended. Before that, only an observation can.
+fn until_clock_proves(term: &Term, config: &CasConfig) -> Duration {
+    if term.ends_at.is_none() {
+        return MAX_IDLE;
+    }
+    // The stored end is rounded up, and the date of a later reply is rounded down.
+    let margin = config.clock_skew.saturating_add(config.clock_resolution.saturating_mul(2));
+    Duration::from_millis(term.ttl_ms).saturating_add(margin)
 }

@@ -15,8 +15,9 @@ const NAMES: usize = 1_000;
 /// A handle keeps this many names even if it does not need them.
 const SPARE_NAMES: usize = 256;
 const TTL: Duration = Duration::from_secs(30);
-/// Longer than a handle takes to notice that it does not need a name.
-const A_MOMENT: Duration = Duration::from_secs(2);
+const DAY: Duration = Duration::from_secs(24 * 3600);
+/// Longer than the uncertainty of the server's clock, and than a handle takes to notice that it does not need a name.
+const A_MOMENT: Duration = Duration::from_secs(5);
 
 /// Counts the versions that are in use. A handle keeps one for each name that it remembers.
 #[derive(Debug)]
@@ -82,7 +83,7 @@ async fn use_other_names(store: &dyn LockStore) {
 
 #[tokio::test(start_paused = true)]
 async fn released_names_are_forgotten_without_further_calls() {
-    for minimum_hold in [Duration::ZERO, Duration::from_millis(500), LONG] {
+    for minimum_hold in [Duration::ZERO, Duration::from_millis(500), DAY] {
         let store = open_counting(&Memory::new(true)).await;
         let claims: Vec<_> = orders().collect();
         for claim in &claims {
@@ -108,6 +109,27 @@ async fn names_that_were_left_to_expire_or_refused_are_forgotten_after_their_ttl
     sleep(TTL + A_MOMENT).await;
     assert_forgotten(&holder);
     assert_forgotten(&refused);
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_of_many_names_is_granted_again_as_soon_as_its_term_has_ended() {
+    for is_released in [true, false] {
+        let memory = Memory::new(true);
+        let mut config = memory.config();
+        config.clock_skew = Duration::from_secs(10);
+        let store = CasStore::open(memory.clone(), config, &Clock::system()).await.unwrap();
+        for claim in orders() {
+            grant(&store, &claim).await;
+            if is_released {
+                store.release(&claim, TTL).await.unwrap();
+            }
+        }
+        // The server's clock does not prove the end yet.
+        sleep(TTL + A_MOMENT).await;
+        for claim in orders() {
+            grant(&store, &claim).await;
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]
