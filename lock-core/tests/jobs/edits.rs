@@ -281,3 +281,14 @@ async fn run_by_hand_changes_no_schedule() {
     }
     assert!(passes_check(&store, 3).await);
 }
+
+#[tokio::test(start_paused = true)]
+async fn job_keeps_one_schedule_after_more_edits_than_it_remembers() {
+    let store = TestStore::new().at_time(midnight(1));
+    // The last edit returns to a schedule that has a record, but no longer a definition.
+    for (day, minute) in (1..).zip((0..30).chain([0])) {
+        let now = midnight(day) + 3 * HOUR + minute * MINUTE + SECOND;
+        succeed(job(&store.clone().at_time(now), &format!("{minute} 3 * * *"))).await;
+        assert_eq!(state_at(&store, now + HOUR).await, JobState::Succeeded, "day {day}");
+    }
+}

@@ -1,7 +1,7 @@
 //! Names for which version 0.2.0 has stored several active schedules, in paused time. Day 1 is a Monday.
 
 use lock_core::testing::TestStore;
-use lock_core::{LockName, LockStore as _};
+use lock_core::{ErrorKind, LockName, LockStore as _};
 use serde_json::Value;
 
 use crate::jobs::edits::{cron, line, midnight, passes_check};
@@ -70,4 +70,15 @@ async fn name_is_one_job_once_its_second_line_is_retired() {
     assert!(operator.retire_job("job", Some(&schedule(WEEKLY, "UTC"))).await.unwrap());
     assert_eq!(cron(&store, &[line(DAILY, 8..=8), line("0 5 * * 1-5", 8..=9)]).await, "8@03 9@05");
     assert!(passes_check(&store, 9).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn declaration_beyond_the_limit_is_refused_and_ends_no_line() {
+    let store = store_with_two_lines().await;
+    for minute in 0..22 {
+        job(&store, &format!("{minute} 5 * * *")).declare().await.unwrap();
+    }
+    let error = job(&store, "0 6 * * *").declare().await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::InvalidConfig, "{error}");
+    assert_eq!(store.locks().job_health("job", None).await.unwrap().len(), 24);
 }

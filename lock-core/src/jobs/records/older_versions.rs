@@ -20,6 +20,10 @@ const OUTLASTING_RECORDS: usize = 5 + 2 * OLD_FAILURES_KEPT;
 
 /// Adds a definition for each schedule that only has records.
 pub(in crate::jobs) fn define_recorded(definitions: &mut Definitions, runs: &[RunRecord]) {
+    // The records of an ended schedule can outlast its definition, and must not make it active again.
+    if definitions.may_have_dropped_ended() {
+        return;
+    }
     let mut seen = Vec::new();
     for run in runs {
         let Some(text) = &run.schedule else { continue };
