@@ -83,8 +83,8 @@ pub enum RunOutcome {
 }
 
 impl RunRecord {
-    /// The number of records that are kept for each job. Schedules that share a name share this number, and the one
-    /// with the most records loses its oldest. An [ID](crate::Lock::once_for) is remembered for longer than its record.
+    /// The number of records that are kept for each job. An [ID](crate::Lock::once_for) is remembered for longer than
+    /// its record.
     ///
     /// Beyond this number, each schedule keeps its newest four older failures, and so do a job's IDs.
     pub const KEPT: usize = 64;

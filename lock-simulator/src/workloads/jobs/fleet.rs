@@ -19,6 +19,8 @@ use crate::scenario::{HostPlan, StoreKind};
 pub(super) const NAME: &str = "job";
 /// Pauses, edits, clock errors and long runs have no effect after this many periods.
 pub(super) const EVENTFUL_PERIODS: u32 = 6;
+/// The host whose clock is wrong.
+const DISTURBED_HOST: usize = 0;
 
 /// What the hosts are told to do.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -85,7 +87,7 @@ impl Fleet {
         loop {
             let app = self.hosts.app(host).await;
             // A crash cancels the task, and a panic has already been recorded.
-            let _ = app.process.spawn(self.clone().run_process(app.clone())).await;
+            let _ = app.process.spawn(self.clone().run_process(host, app.clone())).await;
             if app.is_running() {
                 return;
             }
@@ -97,7 +99,7 @@ impl Fleet {
         self.order_changed.notify_waiters();
     }
 
-    async fn run_process(self: Arc<Self>, app: App) {
+    async fn run_process(self: Arc<Self>, host: usize, app: App) {
         while app.is_running() {
             let changed = self.order_changed.notified();
             let order = *locked(&self.order);
@@ -108,18 +110,21 @@ impl Fleet {
             tokio::select! {
                 biased;
                 () = changed => {}
-                () = self.repeat_all(&app, catches_up), if order != Order::Stop => {}
+                () = self.repeat_all(host, &app, catches_up), if order != Order::Stop => {}
             }
         }
     }
 
-    async fn repeat_all(self: &Arc<Self>, app: &App, catches_up: bool) {
+    async fn repeat_all(self: &Arc<Self>, host: usize, app: &App, catches_up: bool) {
         let first = async {
             let Some(edit_at) = self.edit_at else { return self.repeat(app, self.settings.period, catches_up).await };
             tokio::select! {
                 biased;
                 () = app.world.timeline.sleep_until(edit_at) => {}
                 () = self.repeat(app, self.settings.period, catches_up) => return,
+            }
+            if host == DISTURBED_HOST && self.could_postdate_edit() {
+                app.world.timeline.sleep_until(self.clock_corrected_at() + ledger::ROUNDING).await;
             }
             app.process.note("uses the edited schedule");
             self.repeat(app, self.settings.edited_period, true).await;
@@ -130,6 +135,18 @@ impl Fleet {
             }
         };
         tokio::join!(first, second);
+    }
+
+    /// A change applies from the time on the clock of whoever makes it. So an edit by a host whose clock is far ahead
+    /// would stop the job for longer than the simulation lasts.
+    fn could_postdate_edit(&self) -> bool {
+        let replacement = locked(&self.ledger).replacement;
+        let is_made = replacement.is_some_and(|replacement| replacement.confirmed_at.is_some());
+        !is_made && self.settings.second_period.is_none() && self.settings.clock_error > 2 * self.settings.period
+    }
+
+    fn clock_corrected_at(&self) -> Duration {
+        (EVENTFUL_PERIODS - 2) * self.settings.period
     }
 
     async fn repeat(self: &Arc<Self>, app: &App, period: Duration, catches_up: bool) {
@@ -162,9 +179,9 @@ impl Fleet {
         let period = self.settings.period;
         let millis = i64::try_from(self.settings.clock_error.as_millis()).unwrap();
         sleep(random.duration_below(2 * period)).await;
-        self.hosts.set_clock_error(0, random.one_of(&[millis, -millis]));
-        timeline.sleep_until((EVENTFUL_PERIODS - 2) * period).await;
-        self.hosts.set_clock_error(0, 0);
+        self.hosts.set_clock_error(DISTURBED_HOST, random.one_of(&[millis, -millis]));
+        timeline.sleep_until(self.clock_corrected_at()).await;
+        self.hosts.set_clock_error(DISTURBED_HOST, 0);
     }
 
     pub(super) async fn connect(&self, random: &mut Random) -> App {
@@ -183,7 +200,7 @@ impl Fleet {
             }
         };
         if !random.one_in(3)
-            && let Some(declared_at) = confirmation(self.job(&app, period).declare().await)
+            && let Some(declared_at) = self.declare_first(&app).await.and_then(confirmation)
         {
             locked(&self.ledger).declared_at.insert(period, declared_at);
             if let Some(edit_at) = self.edit_at
@@ -198,6 +215,17 @@ impl Fleet {
             }
         }
         app.close().await;
+    }
+
+    /// Gives up when the hosts get the edited schedule, because a later declaration of the first would undo the edit.
+    async fn declare_first(&self, app: &App) -> Option<lock_core::Result<()>> {
+        let job = self.job(app, self.settings.period);
+        let Some(edit_at) = self.edit_at else { return Some(job.declare().await) };
+        tokio::select! {
+            biased;
+            () = app.world.timeline.sleep_until(edit_at) => None,
+            declared = job.declare() => Some(declared),
+        }
     }
 
     pub(super) async fn operate(self: Arc<Self>, mut random: Random) {
