@@ -12,6 +12,8 @@ use leasehold::{Period, Schedule};
 use crate::cli::Once;
 use crate::output::{self, Mistake};
 
+const HOUR: Duration = Duration::from_secs(3600);
+
 /// The periods of a job, if they begin at other times on this host.
 struct Disagreement {
     local: Period,
@@ -68,8 +70,10 @@ pub(super) fn warn_of_run(name: &LockName, once: &Once, run: &RunRecord, started
 /// Returns what to add to the message of a start that `run` made unnecessary. If this host's period has no run, it warns
 /// even with `--quiet` instead.
 pub(super) fn hint_for_skip(name: &LockName, once: &Once, run: &RunRecord, started: SystemTime) -> Option<String> {
-    let Disagreement { local, hint, .. } = Disagreement::of(once, run, started)?;
-    if local.id_at(run.started()).ok()? == local.id_at(started).ok()? {
+    let Disagreement { local, is_job_in_utc, hint } = Disagreement::of(once, run, started)?;
+    // An hourly line runs each period in its first hour. It loses no run, and would warn at every start until the next.
+    let is_hourly = !is_job_in_utc && run.scheduled_time().is_some_and(|began| run.started() < began + HOUR);
+    if is_hourly || local.id_at(run.started()).ok()? == local.id_at(started).ok()? {
         return Some(format!("; {hint}"));
     }
     output::print_mistake(&Mistake::MayNotExclude(format!("\"{name}\" skips a run: {hint}")));

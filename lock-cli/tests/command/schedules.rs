@@ -296,6 +296,20 @@ fn once_per_says_when_the_stored_zone_gives_another_period() {
 }
 
 #[test]
+fn hourly_once_per_line_in_another_zone_warns_at_most_once_a_day() {
+    for (first_zone, warnings) in [("America/Los_Angeles", 0), ("Asia/Tokyo", 1)] {
+        let sandbox = Sandbox::new();
+        let quiet = ["-q", "-E", "0", "--once-per", "1d"];
+        assert_silent(Host::new(&sandbox, first_zone).at("2027-03-01T08:00:01Z").run(&quiet, "true"));
+        let server = Host::new(&sandbox, "UTC");
+        server.at("2027-03-01T15:00:01Z").run(&quiet, "true");
+        let starts = (0..24).map(|hour| server.at(&format!("2027-03-02T{hour:02}:00:01Z")).run(&quiet, "true"));
+        let messages: String = starts.map(|start| start.err).collect();
+        assert_eq!(messages.lines().count(), warnings, "{messages}");
+    }
+}
+
+#[test]
 fn once_per_runs_silently_in_utc_and_for_hours_that_both_zones_share() {
     for (first_zone, period) in [("UTC", "1d"), ("Europe/Berlin", "1h")] {
         let sandbox = Sandbox::new();
