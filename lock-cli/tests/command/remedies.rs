@@ -200,6 +200,30 @@ fn second_line_runs_with_again_and_then_under_its_own_name() {
 }
 
 #[test]
+fn contest_ends_at_once_with_either_schedule() {
+    for (kept, other) in [("'0 3 * * *'", "'0 4 * * *'"), ("'0 4 * * *'", "'0 3 * * *'")] {
+        let sandbox = Sandbox::new();
+        let operator = Operator::after_first_night(&sandbox);
+        for (time, line) in [("01T04:00", AT_FOUR), ("02T03:00", AT_THREE), ("02T04:00", AT_FOUR)] {
+            assert_eq!(operator.at(time).run(line).code, Some(0));
+        }
+        let advice = operator.at("02T12:00").alert();
+        operator.succeed(&command_after(&advice, "then run").replace("KEPT", kept).replace("OTHER", other));
+        operator.assert_healthy_after(&[1, 2]);
+    }
+}
+
+#[test]
+fn declaration_names_the_schedule_that_it_ends() {
+    let sandbox = Sandbox::new();
+    let operator = Operator::after_first_night(&sandbox);
+    let declare = format!("jobs declare job {AT_FOUR}");
+    let first = operator.at("01T12:00").succeed(&declare);
+    assert!(first.contains("takes the place of '0 3 * * *'"), "{first}");
+    assert_message(operator.exec(&declare), 0, "its next run is at");
+}
+
+#[test]
 fn stored_second_line_gets_its_own_name_without_losing_a_run() {
     let sandbox = Sandbox::new();
     let operator = Operator::after_first_night(&sandbox);
@@ -246,7 +270,7 @@ fn advice_quotes_the_name() {
     let operator = Operator::new(&sandbox, "UTC");
     operator.at("01T00:00").succeed(&format!("jobs declare {AT_THREE} -- \"-Ann's report\""));
     let advice = operator.at("01T10:00").alert();
-    operator.succeed(&command_after(&advice, "no longer used, run"));
+    operator.succeed(&command_after(&advice, "with --schedule any more, run"));
     assert_silent(operator.exec("jobs"));
 }
 
