@@ -17,6 +17,7 @@ class Tolerance:
 # For any measure that is not named below. A count that was zero must stay zero.
 DEFAULT = Tolerance(1.25, 0)
 TOLERANCES = {
+    "extra_runs": Tolerance(1, 0),
     "overtaken": Tolerance(1.5, 2),
     "starved": Tolerance(1, 1),
     "store_calls": Tolerance(1.3, 5),
