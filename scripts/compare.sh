@@ -38,7 +38,7 @@ options=()
 for option in "$@"; do
   case $option in
     -h | --help) sed -n '2,23s/^# \{0,1\}//p' scripts/compare.sh && exit ;;
-    --page) measures=0 && continue ;;
+    --page) measures=0 out=docs && continue ;;
     --idle) figures=idle.json ;;
     --features) figures=features.json ;;
     --minutes | [0-9]*) ;;
