@@ -22,6 +22,9 @@ const LIMIT: usize = 5;
 ///
 /// A row that is inserted after the first statement is not `@locked`, so its shares may still change, and none of its
 /// calls fits. `field` is used instead of `in`, for which the server would plan a lookup of each holder in each name.
+///
+/// A row can stay locked, as when `break` waits for a fenced transaction. The list then keeps the rows before it locked
+/// too, until its lock wait times out and its calls are repeated alone.
 const LOCK_NAMES: &str = "start transaction;
     select bit_or(c.call_bit) into @locked
         from ({calls: name}) c straight_join {t} l force index (primary) on l.name = c.name for update;
