@@ -147,6 +147,9 @@ impl Sender {
     }
 
     /// Waits for a connection, and then takes the batches that are due.
+    ///
+    /// All calls wait while it checks that connection, even if the pool has others. So one connection that was silently
+    /// dropped delays them by a response timeout.
     async fn take_message(&self) -> Result<(PooledConnection, Taken, Vec<Batch>)> {
         let Calls { pool, state, .. } = &*self.calls;
         // The pool's check of an idle connection would delay the next holder.
@@ -159,7 +162,8 @@ impl Sender {
             return Ok((pooled, taken, vec![batch]));
         }
         let taken = taken.checked(&mut pooled).await?;
-        let batches = locked(state).queue.take_message();
+        let commits_may_hang = taken.connection.backend.check.state.has_synchronous_standby;
+        let batches = locked(state).queue.take_message(commits_may_hang);
         Ok((pooled, taken, batches))
     }
 }

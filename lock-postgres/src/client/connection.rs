@@ -185,8 +185,10 @@ impl Connection {
         let Backend { check, checked, answered, .. } = &self.backend;
         let may_skip_ping = match statement.form {
             Form::Release => true,
+            // If this limit passes just after the caller has asked, the grant is sent without any check. That takes a
+            // switchover to matter, and delays its discovery by one statement.
             Form::Handover => answered.elapsed() < MAX_SILENCE_BEFORE_GRANT,
-            Form::Single | Form::Unprepared => false,
+            Form::Single | Form::Status | Form::Unprepared => false,
         };
         let is_due = may_skip_ping && checked.elapsed() >= PRIMARY_CHECK_INTERVAL;
         is_due && check.read_only.is_none() && values.iter().all(Value::is_small)

@@ -116,7 +116,7 @@ impl Client {
 
     /// Permanently removes a connection from the pool. Call it on the background runtime.
     pub(crate) fn detach(&self) -> BoxFuture<'_, Result<Connection>> {
-        Box::pin(async move { Ok(take_primary(&mut self.acquire().await?).await?) })
+        Box::pin(async move { take_primary(&mut self.acquire().await?).await })
     }
 
     /// Runs one statement in a task, so that an unpolled caller cannot keep what may be the only connection. The

@@ -179,7 +179,7 @@ pub(crate) fn statements(table: &Table) -> QueueStatements<Statement> {
         extend: make("waiting for a lock", EXTEND).batched(Key::NameAndHolder),
         leave: make("leaving the queue", LEAVE).batched(Key::NameAndHolder),
         evict: make("evicting a waiter", EVICT),
-        waiters: make("listing waiters", WAITERS).batched(Key::None),
+        waiters: make("listing waiters", WAITERS).for_status().batched(Key::None),
         prune: make("removing old rows", PRUNE),
     }
 }

@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use lock_core::{BreakMode, Claim, LockStore, Result, Share, Space};
@@ -107,22 +108,35 @@ async fn every_kind_of_write_waits_for_the_standby() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn write_that_shares_a_message_waits_for_the_standby() {
+async fn write_that_shares_a_message_waits_for_the_standby_and_a_read_does_not() {
     let (scene, standby) = &primary_and_standby().await;
     let store = &*scene.store;
     let holder = scene.hold(Share::Lock).await;
-    // Its release does not wait for the standby.
-    let blocker = Claim::new(unique_name("blocker"), Duration::from_secs(60));
-    blocker.set_token(Some(grant(store, &blocker).await.number()));
+    // Their releases do not wait for the standby.
+    let [blocker, first, second] =
+        ["blocker", "first", "second"].map(|job| Claim::new(unique_name(job), Duration::from_secs(60)));
+    for short in [&blocker, &first, &second] {
+        short.set_token(Some(grant(store, short).await.number()));
+    }
     let mut blocking = store.release(&blocker, Duration::ZERO);
     let pause = scene.pause(Point::RowWrite, &mut blocking).await;
     standby.pause();
-    let read = store.inspect(holder.name(), Space::Locks);
-    let mut calls = pin!(async { tokio::join!(biased; read, store.request(&holder), pause.resume()) });
-    assert_waits(scene, "a grant behind a read", &mut calls).await;
+    let mut read = store.inspect(holder.name(), Space::Locks);
+    let mut writes = pin!(async {
+        tokio::join!(
+            store.release(&first, Duration::ZERO),
+            store.release(&second, Duration::ZERO),
+            store.request(&holder)
+        )
+    });
+    assert!(read.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    assert!(writes.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    pause.resume().await;
+    read.await.unwrap();
+    assert_waits(scene, "a grant behind releases", &mut writes).await;
     standby.resume();
-    let (read, requested, ()) = calls.await;
-    read.and(requested).unwrap();
+    let (first_release, second_release, requested) = writes.await;
+    first_release.and(second_release).and(requested).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

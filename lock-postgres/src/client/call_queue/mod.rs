@@ -195,19 +195,25 @@ impl CallQueue {
     }
 
     /// Takes the batches of the next message, in the order in which to run them.
-    pub(super) fn take_message(&mut self) -> Vec<Batch> {
+    ///
+    /// The server replies only at the end of a message. So if commits may hang, a status read is sent alone.
+    pub(super) fn take_message(&mut self, commits_may_hang: bool) -> Vec<Batch> {
         self.remove_cancelled();
         let mut ranked = Vec::new();
         let mut served = Vec::new();
         let mut calls = 0;
         let mut bytes = 0;
+        let mut is_closed = false;
         for mut line in std::mem::take(&mut self.lines) {
+            let goes_alone = commits_may_hang && line.statement.form == Form::Status;
             let fits = calls + line.calls.len() <= MAX_CALLS
                 && bytes + line.calls.iter().map(Call::size).sum::<usize>() <= MAX_SHARED_BYTES;
-            if !ranked.is_empty() && !fits {
+            let may_join = fits && !goes_alone && !is_closed;
+            if !ranked.is_empty() && !may_join {
                 self.lines.push_back(line);
                 continue;
             }
+            is_closed = goes_alone;
             let rank = line.rank();
             let batch = line.take_batch();
             calls += batch.calls().count();

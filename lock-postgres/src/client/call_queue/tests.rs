@@ -20,7 +20,7 @@ impl Waiting {
 
     /// Takes a message, and returns the action and the number of entries of each batch.
     fn next(&mut self) -> Vec<(&'static str, usize)> {
-        self.queue.take_message().iter().map(|batch| (batch.statement.action, batch.entries.len())).collect()
+        self.queue.take_message(true).iter().map(|batch| (batch.statement.action, batch.entries.len())).collect()
     }
 }
 
@@ -86,7 +86,7 @@ fn halves_of_a_failed_batch_take_no_further_calls() {
     let mut waiting = Waiting::default();
     let request = statement("request", Key::Name);
     waiting.push(&request, 0..4);
-    let mut failed = waiting.queue.take_message().remove(0);
+    let mut failed = waiting.queue.take_message(true).remove(0);
     waiting.push(&request, 4..9);
     failed.halve();
     waiting.queue.put_back(failed);
@@ -102,7 +102,7 @@ fn batch_that_was_not_reached_precedes_the_next_releases_and_is_filled() {
     let release = release();
     waiting.push(&request, 0..1);
     waiting.push(&release, 0..1);
-    let not_reached = waiting.queue.take_message().split_off(1);
+    let not_reached = waiting.queue.take_message(true).split_off(1);
     waiting.push(&release, 1..2);
     waiting.push(&request, 1..3);
     waiting.queue.put_first(not_reached);
@@ -119,4 +119,18 @@ fn later_calls_outlast_the_removal_of_the_first() {
     waiting.push(&request, 2..3);
     assert_eq!(waiting.queue.remove_first(arrivals).len(), 3);
     assert_eq!(waiting.next(), [("request", 1)]);
+}
+
+#[test]
+fn status_read_is_sent_alone_only_if_commits_may_hang() {
+    let mut waiting = Waiting::default();
+    let request = statement("request", Key::Name);
+    let inspect = Statement::new("inspect", "inspect").for_status().batched(Key::None);
+    waiting.push(&request, 0..1);
+    waiting.push(&inspect, 0..2);
+    assert_eq!(waiting.next(), [("request", 1)]);
+    waiting.push(&request, 0..1);
+    assert_eq!(waiting.next(), [("inspect", 2)]);
+    waiting.push(&inspect, 0..2);
+    assert_eq!(waiting.queue.take_message(false).len(), 2);
 }

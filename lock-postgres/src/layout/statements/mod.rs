@@ -390,13 +390,18 @@ fn common(table: &Table, has_shares: bool, may_read_shares: bool) -> CommonState
         name: of_lease([PUBLISH, RAISE, REVOKE, FREE]),
         share: of_lease([shares::PUBLISH, &raise_share, shares::REVOKE, shares::FREE]),
         release_lingering: write("releasing a lock", &release_lingering).batched(Key::NameAndHolder),
-        inspect: make("inspecting a lock", if may_read_shares { shares::INSPECT } else { INSPECT }).batched(Key::None),
+        inspect: make("inspecting a lock", if may_read_shares { shares::INSPECT } else { INSPECT })
+            .for_status()
+            .batched(Key::None),
         list_locks: list("l.name >= ' '"),
         list_permits: list("l.name < ' '"),
         prune: prune_after(table, has_shares, "true"),
         // A record may come from a write with an unknown outcome, which its writer is now checking, so it waits for
         // the standbys. The first read does not, so that `status` of a plain lock works while they are down.
-        read_runs: vec![make(READING, runs::READ).batched(Key::None), write(READING, runs::READ).batched(Key::None)],
+        read_runs: vec![
+            make(READING, runs::READ).for_status().batched(Key::None),
+            write(READING, runs::READ).batched(Key::None),
+        ],
         list_runs: make(READING, runs::LIST),
         insert_runs: write_runs(runs::create()),
         update_runs: write_runs(runs::replace()),
