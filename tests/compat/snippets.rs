@@ -388,6 +388,8 @@ mod guides_other_fences_2 {
             .layer(TimeoutLayer::with_status_code(StatusCode::GATEWAY_TIMEOUT, Duration::from_secs(30)))
             .with_state(ledger)
     }
+
+    async fn write() {}
 }
 
 mod guides_other_fences_6 {
