@@ -157,7 +157,7 @@ async fn lost_request_times_out_while_later_ones_are_answered() {
     let locks = locks();
     let started = Instant::now();
     let later = async {
-        for number in 0.. {
+        for number in 0..1000 {
             sleep(10 * CALL_TIME).await;
             order(&locks, number).run(async |_| ()).await.unwrap();
         }
