@@ -24,7 +24,7 @@
 //! sees no calls, and is sent again.
 
 use std::borrow::Cow;
-use std::collections::HashSet;
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,8 +53,9 @@ pub(crate) struct Progress {
     pub(crate) may_be_in_transaction: bool,
 }
 
-/// The statements that a direct connection has prepared with `prepare`, by their SQL.
-pub(super) type Prepared = HashSet<Arc<str>>;
+/// The names of the statements that a direct connection has prepared with `prepare`, by their SQL. The SQL is long, so
+/// it is not hashed for each message.
+pub(super) type Prepared = BTreeMap<Arc<str>, String>;
 
 /// A message with the batch forms of several statements.
 pub(super) struct SharedMessage {
@@ -69,10 +70,11 @@ impl SharedMessage {
         let mut prepares = Vec::new();
         for step in steps {
             let sql = &step.statement.sql;
-            let name = prepared_name(sql);
+            let known_name = prepared.get(sql);
+            let name = known_name.cloned().unwrap_or_else(|| prepared_name(sql));
             write_start(&mut text, prepares.is_empty(), window);
             // Two statements can have the same SQL.
-            let is_new = !prepared.contains(sql) && !prepares.iter().flatten().any(|earlier| earlier == sql);
+            let is_new = known_name.is_none() && !prepares.iter().flatten().any(|earlier| earlier == sql);
             if is_new {
                 let _ = write!(text, "prepare {name} as {sql}; ");
             }
@@ -112,7 +114,8 @@ impl SharedMessage {
             if let Some(sql) = prepares {
                 let Some(_prepare) = results.next() else { break };
                 // A rollback does not undo this.
-                prepared.insert(sql);
+                let name = prepared_name(&sql);
+                prepared.insert(sql, name);
             }
             let Some(rows) = results.next() else { break };
             let Some(_begin) = results.next() else { break };
