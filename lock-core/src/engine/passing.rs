@@ -25,7 +25,8 @@ use crate::sync::locked;
 use crate::types::{Moment, Result, Share};
 
 /// How long a caller has to take a passed lease. It is also the interval at which the background task looks for such
-/// leases, so a waiter that is not polled blocks others no longer than its queue entry would.
+/// leases, so a waiter that is not polled blocks others no longer than its queue entry would. A waiter that is
+/// polled less often can therefore lose its turn, and has to queue again.
 pub(super) const MAX_PASS_AGE: Duration = Contention::ENTRY_TTL.checked_div(2).expect("BUG: the divisor is not zero");
 
 /// With less validity, a guard could start with under three quarters of it.

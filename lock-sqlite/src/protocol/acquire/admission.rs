@@ -53,6 +53,8 @@ pub(crate) fn evaluate(tx: &mut Transaction<'_>, key: &Key, row: Option<&Row>, c
     };
     let has_entries = (queues || by.is_none()) && queue::has_entries(tx, key)?;
     let mark = row.and_then(|row| row.mark);
+    // A waiter has both a mark and an entry only if its own share ended during its wait. It and the readers before it then
+    // wait for each other, until that mark expires.
     if let Some(mark) = mark.filter(|mark| by.is_none() && mark.holder != holder && !share.is_exclusive()) {
         by = Some(mark.held_by(tx.now()));
     }
