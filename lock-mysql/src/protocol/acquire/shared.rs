@@ -157,8 +157,9 @@ async fn run_grant(cx: &Context, claim: &Claim, granting: &Granting, values: &[V
     if has_row {
         return Ok(outcome);
     }
-    let outcome = run_until_decided(cx, &name, &granting.insert_and_request, values).await;
-    maybe_prune(cx, 1).await;
+    // For the same reason, a step of pruning is sent beside it.
+    let insert = run_until_decided(cx, &name, &granting.insert_and_request, values);
+    let (outcome, ()) = tokio::join!(biased; insert, maybe_prune(cx, 1));
     outcome
 }
 
