@@ -38,7 +38,8 @@ struct Handles {
 impl Handles {
     async fn open(cx: &Context, name: &LockName) -> Result<Handles, Failure> {
         let handles = Handles { holders: cx.open().await?, waiters: cx.open().await? };
-        let (holder, waiter) = (handles.hold(cx, name).await?, cx.queueing_claim(name));
+        let holder = handles.hold(cx, name).await?;
+        let waiter = cx.queueing_claim(name);
         let held = handles.ask(cx, &waiter).await?;
         cx.release_held(&handles.holders, &holder).await?;
         handles.wait(cx, &waiter, &held).await?;
@@ -124,7 +125,8 @@ async fn gives_an_ordinary_lease(cx: Context) -> CaseResult {
 
 async fn repeats_the_number_of_the_latest_request(cx: Context) -> CaseResult {
     let handles = Handles::open(&cx, &job()).await?;
-    let (holder, waiter) = (handles.hold(&cx, &job()).await?, cx.queueing_claim(&job()));
+    let holder = handles.hold(&cx, &job()).await?;
+    let waiter = cx.queueing_claim(&job());
     handles.ask(&cx, &waiter).await?;
     let held = handles.pass(&cx, &holder, &waiter).await?;
     let passed = handles.wait(&cx, &waiter, &held).await?.map(|passed| passed.ask);
@@ -134,7 +136,8 @@ async fn repeats_the_number_of_the_latest_request(cx: Context) -> CaseResult {
 
 async fn is_reported_without_a_wait(cx: Context) -> CaseResult {
     let handles = Handles::open(&cx, &job()).await?;
-    let (holder, waiter) = (handles.hold(&cx, &job()).await?, cx.queueing_claim(&job()));
+    let holder = handles.hold(&cx, &job()).await?;
+    let waiter = cx.queueing_claim(&job());
     handles.pass(&cx, &holder, &waiter).await?;
     let passer = handles.waiters.lease_passer().ok_or("the store no longer passes leases")?;
     let reported = [passer.passed_ask(&waiter), passer.passed_ask(&cx.queueing_claim(&job()))];
@@ -158,7 +161,8 @@ async fn wakes_the_next_waiter(cx: Context) -> CaseResult {
 async fn needs_a_fresh_ask(cx: Context) -> CaseResult {
     let job = name("job");
     let handles = Handles::open(&cx, &job).await?;
-    let (holder, waiter) = (handles.hold(&cx, &job).await?, cx.queueing_claim(&job));
+    let holder = handles.hold(&cx, &job).await?;
+    let waiter = cx.queueing_claim(&job);
     handles.ask(&cx, &waiter).await?;
     sleep(2 * PassedLease::ASK_TTL).await;
     cx.release_held(&handles.holders, &holder).await?;
@@ -179,7 +183,8 @@ async fn skips_no_waiter(cx: Context) -> CaseResult {
 
 async fn needs_the_holders_release(cx: Context) -> CaseResult {
     let handles = Handles::open(&cx, &job()).await?;
-    let (holder, waiter) = (handles.hold(&cx, &job()).await?, cx.queueing_claim(&job()));
+    let holder = handles.hold(&cx, &job()).await?;
+    let waiter = cx.queueing_claim(&job());
     handles.ask(&cx, &waiter).await?;
     handles.holders.release(&cx.queueing_claim(&job()), Duration::ZERO).await?;
     cx.expect_holders(&handles.holders, &[&holder]).await?;
@@ -188,7 +193,8 @@ async fn needs_the_holders_release(cx: Context) -> CaseResult {
 
 async fn keeps_a_minimum_hold(cx: Context) -> CaseResult {
     let handles = Handles::open(&cx, &job()).await?;
-    let (holder, waiter) = (handles.hold(&cx, &job()).await?, cx.queueing_claim(&job()));
+    let holder = handles.hold(&cx, &job()).await?;
+    let waiter = cx.queueing_claim(&job());
     handles.ask(&cx, &waiter).await?;
     handles.holders.release(&holder, cx.long_ttl()).await?;
     handles.expect_not_passed(&waiter).await
@@ -197,7 +203,8 @@ async fn keeps_a_minimum_hold(cx: Context) -> CaseResult {
 async fn forgets_a_waiter_that_has_left(cx: Context) -> CaseResult {
     let handles = Handles::open(&cx, &job()).await?;
     for is_evicted in [false, true] {
-        let (holder, waiter) = (handles.hold(&cx, &job()).await?, cx.queueing_claim(&job()));
+        let holder = handles.hold(&cx, &job()).await?;
+        let waiter = cx.queueing_claim(&job());
         handles.ask(&cx, &waiter).await?;
         if is_evicted {
             for seen in handles.holders.waiters(&job(), Space::Locks).await? {
