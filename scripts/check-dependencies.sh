@@ -22,7 +22,7 @@ ours='leasehold|lock-[a-z-]+'
 # `lock-fence` is held to the rules of a store.
 stores=$(for crate in lock-*/; do
   crate=${crate%/}
-  case $crate in lock-core | lock-cas | lock-sql | lock-conformance | lock-simulator | lock-testkit | lock-torture | lock-cli) ;; *) echo "$crate" ;; esac
+  case $crate in lock-core | lock-cas | lock-sql | lock-cli) ;; *) echo "$crate" ;; esac
 done)
 [ -n "$stores" ] || wrong "no store was found"
 

@@ -28,7 +28,8 @@ rm -rf "$CARGO_TARGET_DIR/package"
 cargo publish --dry-run --workspace --quiet --locked --allow-dirty --no-verify
 
 # The crates are not published, so a workspace patches them in, with the dependency versions of the checkout.
-crates=(leasehold lock-*)
+crates=(leasehold lock-* tools/lock-*)
+crates=("${crates[@]#tools/}")
 mkdir "$work/crates"
 cd "$work/crates"
 cp "$repository/Cargo.lock" .

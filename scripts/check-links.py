@@ -100,7 +100,7 @@ def repository_problems() -> Iterator[str]:
     for name in tracked:
         if (ROOT / name).is_file() and not name.startswith(FROZEN):
             yield from (f"{name}: {problem}" for problem in problems(name, manual))
-    for readme in ROOT.glob("lock-*/README.md"):
+    for readme in [*ROOT.glob("lock-*/README.md"), *ROOT.glob("tools/lock-*/README.md")]:
         yield from package_problems(readme.parent)
     for directory in ["examples", "tests"]:
         yield from index_problems(directory, tracked)

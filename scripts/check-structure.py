@@ -211,7 +211,7 @@ class Crate:
 
 def undeclared_tests() -> Iterator[str]:
     """The test files that Cargo would skip in silence, in the crates that have one integration program."""
-    for program in sorted(glob.glob("tests/main.rs") + glob.glob("*/tests/main.rs") + glob.glob("tests/*/tests/main.rs")):
+    for program in sorted(glob.glob("tests/main.rs") + glob.glob("*/tests/main.rs") + glob.glob("*/*/tests/main.rs")):
         directory = Path(program).parent
         modules = Path(program).read_text()
         manifest = (directory.parent / "Cargo.toml").read_text()
@@ -224,7 +224,7 @@ def undeclared_tests() -> Iterator[str]:
 
 def main():
     os.chdir(os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
-    folders = sys.argv[1:] or sorted(name for name in os.listdir(".") if os.path.exists(f"{name}/src/lib.rs") or os.path.exists(f"{name}/src/main.rs"))
+    folders = sys.argv[1:] or sorted(name for name in os.listdir(".") + glob.glob("tools/*") if os.path.exists(f"{name}/src/lib.rs") or os.path.exists(f"{name}/src/main.rs"))
     problems = [problem for folder in folders for problem in Crate(folder).problems()]
     problems.extend(undeclared_tests())
     print("\n".join(problems) or f"{len(folders)} crates: no import cycles, and no import against the layers")

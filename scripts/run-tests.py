@@ -312,7 +312,7 @@ def in_part(jobs: list[Job], part: str | None) -> list[Job]:
 
 def have_models_changed() -> bool:
     """The models import no product code, so the last release's result holds until they change."""
-    diff = ["git", "diff", "--quiet", RELEASES[LAST_RELEASE], "--", "models"]
+    diff = ["git", "diff", "--quiet", RELEASES[LAST_RELEASE], "--", "tools/models"]
     return subprocess.run(diff, cwd=ROOT, check=False).returncode != 0
 
 

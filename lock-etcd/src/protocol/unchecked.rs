@@ -2,7 +2,7 @@
 //!
 //! A renewal checks only the keys that were granted when it began, but extends the whole session. `break` blocks a name
 //! for one TTL. So if a key is revoked after the read that grants it, and a renewal begins before the client has
-//! processed that read, the guard would outlast the block. `models/src/etcd_grant` checks the rule that prevents this.
+//! processed that read, the guard would outlast the block. `tools/models/src/etcd_grant` checks the rule that prevents this.
 
 use std::sync::Mutex;
 

@@ -17,7 +17,7 @@ use self::flaw::FLAWS;
 use self::known_bugs::KNOWN_BUGS;
 use self::session_flaw::SESSION_FLAWS;
 
-const PAGE: &str = include_str!("../../../docs/internals/conformance.md");
+const PAGE: &str = include_str!("../../../../docs/internals/conformance.md");
 
 #[test]
 fn page_lists_every_group() {
@@ -40,7 +40,7 @@ fn every_flaw_names_an_existing_case() {
 #[test]
 fn every_known_bug_names_an_existing_test() {
     let mut sources = Vec::new();
-    collect_sources(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/..")), &mut sources);
+    collect_sources(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../..")), &mut sources);
     for (repository, number, bug, test) in KNOWN_BUGS {
         let exists = sources.iter().any(|source| source.contains(&format!("fn {test}(")));
         assert!(exists, "there is no test {test} for {repository} issue {number}: {bug}");
