@@ -26,30 +26,7 @@ FORBIDDEN = {
 }
 
 # The top-level modules of lock-core, lowest first. Each may import only earlier ones.
-CORE_LAYERS = (
-    "sync",
-    "block_on",
-    "types",
-    "erased",
-    "runtime",
-    "observe",
-    "input",
-    "contract",
-    "filesystem",
-    "retry",
-    "engine",
-    "locks",
-    "jobs",
-    "moving",
-    "quorum",
-    "open",
-    "kit",
-    "memory",
-    "blocking",
-    "fence",
-    "testing",
-    "internal",
-)
+CORE_LAYERS = ("types", "support", "contract", "quorum", "open", "kit", "memory", "client", "internal")
 
 
 def expand(tree):

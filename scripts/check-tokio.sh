@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Tests the end of a runtime with the oldest and the newest tokio that Cargo.toml allows. The engine relies on three
-# things that tokio does not promise; see engine/runtime_end.rs and `is_ending` in runtime.rs, in lock-core/src:
+# things that tokio does not promise; see client/engine/runtime_end.rs and `is_ending` in support/runtime.rs, in lock-core/src:
 #
 # - it drops all tasks before it stops its timers;
 # - it then wakes those timers, before the end is over;

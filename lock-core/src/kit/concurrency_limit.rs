@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::sync::locked;
+use crate::types::sync::locked;
 
 /// A limit on the calls in flight. A caller that finds no free permit waits for one, first come, first
 /// served.

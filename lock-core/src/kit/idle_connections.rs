@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until};
 
-use crate::sync::locked;
+use crate::types::sync::locked;
 
 /// One runtime's unused connections to one server. They are closed after a timeout, because servers limit their
 /// total connections.

@@ -8,8 +8,8 @@ use std::time::Duration;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep};
 
-use crate::erased;
-use crate::runtime::for_engine;
+use crate::support::erased;
+use crate::support::runtime::for_engine;
 use crate::types::Result;
 
 /// Pings a store's connections while a lease may exist, because servers and proxies close idle ones, and a long lease

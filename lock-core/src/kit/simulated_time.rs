@@ -2,7 +2,7 @@
 
 use tokio::runtime::Handle;
 
-use crate::runtime;
+use crate::support::runtime;
 use crate::types::Result;
 
 /// Returns the runtime for work without a caller: the background runtime, or the test's if time is simulated.

@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use tokio::sync::Notify;
 
-use crate::erased;
-use crate::runtime;
-use crate::sync::locked;
+use crate::support::erased;
+use crate::support::runtime;
+use crate::types::sync::locked;
 use crate::types::{Effect, Error, ErrorKind, Result};
 
 /// Shares one call among concurrent callers: the first starts it, and the others wait for its result.

@@ -4,7 +4,7 @@ use super::MemoryStore;
 use super::queue::Queue;
 use super::state::State;
 use crate::contract::Finding;
-use crate::sync::locked;
+use crate::types::sync::locked;
 use crate::types::{LossReason, Realm};
 
 impl MemoryStore {

@@ -9,7 +9,7 @@ use super::MemoryStore;
 use super::state::Memory;
 use crate::contract::LockStore;
 use crate::open::{Driver, Registry, StoreKind, StoreUrl};
-use crate::sync::locked;
+use crate::types::sync::locked;
 use crate::types::{Clock, Error, Result};
 
 /// The driver for `memory:`, which creates a separate store for each connection, and for `memory:NAME`, whose

@@ -4,7 +4,7 @@ use super::MemoryStore;
 use super::queue::Pass;
 use super::session::ClaimState;
 use crate::contract::{Claim, Lease, PassedLease, Retention};
-use crate::sync::locked;
+use crate::types::sync::locked;
 
 impl MemoryStore {
     /// An imitation passes no leases, because a test that disturbs requests expects every grant to need one.

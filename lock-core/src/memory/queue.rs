@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use crate::contract::{Claim, PassedLease};
-use crate::sync::locked;
+use crate::types::sync::locked;
 use crate::types::{HeldBy, Holder, HolderInfo, Moment, Share};
 
 /// The holders and waiters of one name, in arrival order.

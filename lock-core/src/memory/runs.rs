@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use super::MemoryStore;
 use super::state::key;
 use crate::contract::{Claim, RunStore, StoredRuns};
-use crate::sync::locked;
+use crate::types::sync::locked;
 use crate::types::{LockName, Result};
 
 #[async_trait]

@@ -11,7 +11,7 @@ use super::queue::Wakeup;
 use super::state::{Key, Memory, key};
 use crate::contract::{Claim, RenewalOutcome, Session};
 use crate::kit::{Heartbeat, SessionBackend, SessionHandle};
-use crate::sync::locked;
+use crate::types::sync::locked;
 use crate::types::{Clock, Holder, Result};
 
 /// A session that carries leases in memory.

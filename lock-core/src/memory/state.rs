@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 use super::queue::{Entry, LeaseEnd, Queue};
 use crate::contract::{Claim, RenewalOutcome, Retention};
 use crate::kit::Sessions;
-use crate::sync::locked;
+use crate::types::sync::locked;
 use crate::types::{Clock, Guarantees, Holder, LockName, Moment, Realm, Space};
 
 #[derive(Default)]
@@ -159,7 +159,7 @@ impl Memory {
 mod tests {
     use std::time::Duration;
 
-    use crate::sync::locked;
+    use crate::types::sync::locked;
     use crate::{Locks, MemoryStore};
 
     #[tokio::test(start_paused = true)]

@@ -3,7 +3,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::MemoryStore;
-use crate::sync::locked;
+use crate::types::sync::locked;
 use crate::{Attempt, BreakMode, Claim, Clock, LockName, LockStore, Locks, Space};
 
 const SECOND: Duration = Duration::from_secs(1);

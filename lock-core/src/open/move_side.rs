@@ -5,12 +5,12 @@
 use std::sync::{Arc, Mutex};
 
 use super::url::StoreUrl;
-use crate::sync::locked;
+use crate::types::sync::locked;
 use crate::types::{Error, Realm, Result};
 
 /// The old or the new side of a move.
 #[derive(Clone)]
-pub(super) struct MoveSide {
+pub(crate) struct MoveSide {
     is_old: bool,
     opened: Arc<Mutex<Opened>>,
 }
@@ -24,13 +24,13 @@ struct Opened {
 
 impl MoveSide {
     /// Returns the old side and the new one.
-    pub(super) fn pair() -> [MoveSide; 2] {
+    pub(crate) fn pair() -> [MoveSide; 2] {
         let opened = Arc::<Mutex<Opened>>::default();
         [true, false].map(|is_old| MoveSide { is_old, opened: opened.clone() })
     }
 
     /// Adds a store that was just opened, unless the other side has it.
-    pub(super) fn add(&self, url: &StoreUrl, realm: Realm) -> Result<()> {
+    pub(crate) fn add(&self, url: &StoreUrl, realm: Realm) -> Result<()> {
         let (mut opened, url) = (locked(&self.opened), url.to_string());
         let Some((_, is_old, other)) = opened.stores.iter().find(|(known, ..)| *known == realm) else {
             opened.stores.push((realm, self.is_old, url));
@@ -48,7 +48,7 @@ impl MoveSide {
     }
 
     /// Fails if either side was refused a store. A quorum would open without that member.
-    pub(super) fn check(&self) -> Result<()> {
+    pub(crate) fn check(&self) -> Result<()> {
         locked(&self.opened).refusal.clone().map_or(Ok(()), Err)
     }
 }

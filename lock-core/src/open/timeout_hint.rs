@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::sync::{Arc, Mutex};
 
-use crate::sync::locked;
+use crate::types::sync::locked;
 
 tokio::task_local! {
     /// The hint of the store that this task is opening.
@@ -37,7 +37,7 @@ impl TimeoutHint {
     }
 
     /// Runs `opening`, and also returns the text of the hint that it has registered.
-    pub(super) async fn collect<T>(opening: impl Future<Output = T>) -> (T, Option<String>) {
+    pub(crate) async fn collect<T>(opening: impl Future<Output = T>) -> (T, Option<String>) {
         let collecting = async {
             let opened = opening.await;
             let text = OPENING.with(|registered| registered.borrow().get());

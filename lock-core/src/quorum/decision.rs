@@ -12,7 +12,7 @@ use super::forming::{FormingState, Next};
 use super::reachable::{Change, ReachableMember};
 use super::record::Record;
 use super::seat_map::SeatMap;
-use crate::erased::TaskSet;
+use crate::support::erased::TaskSet;
 
 /// Maximum number of rounds before the caller continues without a decision.
 const MAX_ROUNDS: u32 = 12;

@@ -15,12 +15,12 @@ use super::member::Member;
 use super::reachable::{self, ReachableMember};
 use super::seat_map::{Membership, SeatMap};
 use crate::contract::LockStore;
-use crate::erased::{self, TaskSet};
-use crate::input::likely_mistake::MISTAKE_TARGET;
-use crate::observe::WEAKENED_EVENT;
-use crate::retry::Backoff;
-use crate::runtime;
-use crate::sync::locked;
+use crate::support::erased::{self, TaskSet};
+use crate::support::input::likely_mistake::MISTAKE_TARGET;
+use crate::support::observe::WEAKENED_EVENT;
+use crate::support::retry::Backoff;
+use crate::support::runtime;
+use crate::types::sync::locked;
 use crate::types::{Effect, Error, ErrorKind, Fault, Guarantees, Realm, Result, WaitStyle};
 
 /// This process's view of a quorum's members: which are open, and the active seat map.

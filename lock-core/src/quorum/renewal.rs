@@ -10,7 +10,7 @@ use super::call::bounded;
 use super::rules::Rules;
 use super::vote::{Votes, turn_timeout};
 use crate::contract::{LockStore, Renewal, RenewalBatch, RenewalOutcome};
-use crate::erased;
+use crate::support::erased;
 use crate::types::{Clock, Effect, Error, ErrorKind, Moment, Result};
 
 /// Tally of one entry of a batch, while the members answer.

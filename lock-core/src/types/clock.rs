@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, SystemTime};
 
-use crate::sync::locked;
+use crate::types::sync::locked;
 
 /// The clock that measures lease validity. It never steps, and keeps counting while the machine is
 /// suspended.

@@ -242,7 +242,7 @@ impl fmt::Debug for FencingToken {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::Random;
+    use crate::client::testing::Random;
 
     #[test]
     fn tokens_of_one_realm_compare_by_number() {

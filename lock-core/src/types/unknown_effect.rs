@@ -11,7 +11,7 @@ pub fn with_unknown_effect(error: Error) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::retry::is_denial;
+    use crate::support::retry::is_denial;
     use crate::types::ErrorKind;
 
     #[test]

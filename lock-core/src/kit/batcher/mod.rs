@@ -21,9 +21,9 @@ pub use self::op_queue::{OpQueue, Priority, Taken};
 pub use self::pending_op::PendingOp;
 pub use self::reply::{ReplyReceiver, ReplySender, reply_channel};
 use self::state::{Limits, State};
-use crate::engine::catch_panic;
-use crate::runtime;
-use crate::sync::locked;
+use crate::contract::call::catch_panic;
+use crate::support::runtime;
+use crate::types::sync::locked;
 use crate::types::{Effect, Error, ErrorKind, Result};
 
 /// A store's side of a [`Batcher`], which defines the call.

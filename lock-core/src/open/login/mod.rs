@@ -15,8 +15,8 @@ pub use self::helper::CredentialHelper;
 pub use self::last_accepted::LastAccepted;
 pub use self::reloading::Reloading;
 pub(crate) use self::time_limit::timeout_except_login;
-use crate::input::likely_mistake::warn_of_credentials;
-use crate::runtime;
+use crate::support::input::likely_mistake::warn_of_credentials;
+use crate::support::runtime;
 use crate::types::{Error, ErrorKind, Result};
 
 /// Renewal starts this long before the expiry, or halfway to it if that is later.

@@ -10,10 +10,10 @@ use std::time::SystemTime;
 use futures_util::future::BoxFuture;
 
 use super::last_accepted::LastAccepted;
-use crate::input::likely_mistake::warn_of_credentials;
-use crate::input::text_file;
 use crate::open::credentials::{Credentials, CredentialsProvider};
-use crate::sync::locked;
+use crate::support::input::likely_mistake::warn_of_credentials;
+use crate::support::input::text_file;
+use crate::types::sync::locked;
 use crate::types::{Error, Result};
 
 const MAX_FILE_BYTES: u64 = 1024 * 1024;

@@ -10,8 +10,8 @@ use rustls::sign::CertifiedKey;
 use rustls::{InconsistentKeys, RootCertStore};
 
 use super::{PemFile, Tls, TlsFiles};
-use crate::input::text_file;
 use crate::open::login::Reloading;
+use crate::support::input::text_file;
 use crate::types::Result;
 
 const CERTIFICATE: &str = "CERTIFICATE";

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::{StoreUrl, stray_text};
-use crate::input::redact::{HIDDEN, hide, is_plain_user, is_secret, parameters, redact, takes_secret_as_user};
+use crate::support::input::redact::{HIDDEN, hide, is_plain_user, is_secret, parameters, redact, takes_secret_as_user};
 
 /// Returns a store setting unchanged if it has no secret, and otherwise with `***`. All of an invalid URL is hidden.
 /// With a password file, a lone user is no password.

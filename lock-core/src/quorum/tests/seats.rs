@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::seat_map;
+use crate::client::testing::{Call, Disturbance, Faulty};
 use crate::contract::RecordStore;
 use crate::memory::MemoryStore;
 use crate::quorum::decision::{Decisions, Trigger};
@@ -10,7 +11,6 @@ use crate::quorum::forming::{FormingState, Next};
 use crate::quorum::reachable::ReachableMember;
 use crate::quorum::record::{Proposal, Record};
 use crate::quorum::seat_map::SeatMap;
-use crate::testing::{Call, Disturbance, Faulty};
 use crate::types::Realm;
 
 /// An earlier and a later proposal.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::seat_map;
+use crate::client::testing::{Call, Disturbance, Faulty};
 use crate::contract::{Attempt, Claim, Lease, LockStore, RenewalBatch, RenewalOutcome, Retention, Session};
 use crate::memory::MemoryStore;
 use crate::quorum::Quorum;
@@ -15,7 +16,6 @@ use crate::quorum::late_releases::LateReleases;
 use crate::quorum::rules::Rules;
 use crate::quorum::seat_map::Membership;
 use crate::quorum::vote::Votes;
-use crate::testing::{Call, Disturbance, Faulty};
 use crate::types::{Clock, ClockKind, Expiry, Faults, FencingToken, LockName, Realm, Space};
 
 const TTL: Duration = Duration::from_secs(60);
