@@ -38,7 +38,7 @@ pub struct CasConfig {
 
 impl CasConfig {
     /// The usual [`prune_after`](CasConfig::prune_after) of a backend that can delete: seven days.
-    pub const DEFAULT_PRUNE_AFTER: Duration = Duration::from_secs(7 * 24 * 3600);
+    pub const DEFAULT_PRUNE_AFTER: Duration = Duration::from_hours(7 * 24);
 
     /// Creates the default configuration for this kind of server.
     pub fn new(kind: &'static str) -> CasConfig {

@@ -121,7 +121,9 @@ mod tests {
         let debug = LevelFilter::DEBUG.into_level().unwrap();
         let enables = |filter: &str, target| parse_filter(filter).ok().unwrap().would_enable(target, &debug);
         assert!(
-            enables("debug", "lock_core::support::observe") && enables("debug", "leasehold") && !enables("debug", "h2::proto")
+            enables("debug", "lock_core::support::observe")
+                && enables("debug", "leasehold")
+                && !enables("debug", "h2::proto")
         );
         assert!(enables("info,h2=debug", "h2::proto") && !enables("info,h2=debug", "lock_core::support::observe"));
         assert!(parse_filter("loud=very").is_err());

@@ -1,7 +1,7 @@
 //! Tests which requests the HTTP layer admits, how long it holds the pass, and its error responses.
 
 use std::convert::Infallible;
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};

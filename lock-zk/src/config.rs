@@ -52,7 +52,7 @@ pub enum Login {
 
 const URL_KEYS: [&str; 5] = ["auth", "connect_timeout", "durable", "response_timeout", "tick"];
 /// Wider than in other stores, because a documented URL may have a timeout of minutes.
-const TIMEOUT_RANGE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(24 * 3_600);
+const TIMEOUT_RANGE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_hours(24);
 pub(crate) const DEFAULT_PORT: u16 = 2181;
 const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_DEFAULT_RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);

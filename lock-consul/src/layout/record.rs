@@ -65,7 +65,7 @@ fn hold_of(record: &HolderRecord) -> Option<Hold> {
 /// Shows a key as still locked if its hold has outlived a session that ended with its agent.
 pub(crate) fn with_lasting_hold(mut pair: Pair) -> Pair {
     /// A later end was written by a wrong clock, and no session would limit it.
-    const PLAUSIBLE: Duration = Duration::from_secs(48 * 60 * 60);
+    const PLAUSIBLE: Duration = Duration::from_hours(48);
     if pair.session.is_empty()
         && let Some(record) = HolderRecord::decode(&pair.value)
         && hold_of(&record).and_then(Hold::remaining).is_some_and(|time| time <= PLAUSIBLE)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// The default of `session_ttl_min`.
 const DEFAULT_SHORTEST: Duration = Duration::from_secs(10);
-pub(crate) const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
+pub(crate) const LONGEST: Duration = Duration::from_hours(24);
 
 #[derive(Clone, Copy)]
 pub(crate) struct TtlRange {

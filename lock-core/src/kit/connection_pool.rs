@@ -4,7 +4,6 @@
 //! every pending acquire and its lease could expire.
 
 use std::fmt;
-use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -76,7 +75,7 @@ impl<C: Connector> ConnectionPool<C> {
 
     /// The idle timeout of connections borrowed from the application: one year. Borrowing them again would make
     /// a renewal queue behind the application's queries.
-    pub const BORROWED_IDLE_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3_600);
+    pub const BORROWED_IDLE_TIMEOUT: Duration = Duration::from_hours(365 * 24);
 
     /// A pool of up to `size` connections.
     pub fn new(connector: C, size: usize, idle_timeout: Duration) -> Arc<ConnectionPool<C>> {

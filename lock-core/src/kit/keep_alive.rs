@@ -1,6 +1,5 @@
 //! [`KeepAlive`]: keeps connections open while a lease may depend on them.
 
-use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

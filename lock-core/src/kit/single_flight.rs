@@ -3,7 +3,6 @@
 //! This is a background task and a [`Notify`]. Tokio's `OnceCell` would cancel the call when its first caller is
 //! dropped, and would keep the result for later callers. A `watch` channel would wake the callers in random order.
 
-use std::future::Future;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use tokio::sync::Notify;

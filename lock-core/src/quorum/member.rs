@@ -1,7 +1,6 @@
 //! [`Member`]: one store of a quorum, or how to open it.
 
 use std::fmt;
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 

@@ -1,6 +1,5 @@
 //! Leases do not depend on a runtime. The acquiring runtime may be idle, shut down or absent.
 
-use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

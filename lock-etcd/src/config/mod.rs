@@ -41,7 +41,7 @@ pub struct EtcdConfig {
 
 const URL_KEYS: [&str; 3] = ["connect_timeout", "response_timeout", "durable"];
 /// Wider than in other stores, because a documented URL may have a timeout of minutes.
-const TIMEOUT_RANGE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(24 * 3_600);
+const TIMEOUT_RANGE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_hours(24);
 const DEFAULT_PORT: u16 = 2379;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(1);
 

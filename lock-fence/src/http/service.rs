@@ -1,6 +1,5 @@
 //! [`FenceService`].
 
-use std::future::Future;
 use std::panic::resume_unwind;
 use std::pin::Pin;
 use std::sync::{Arc, Once};

@@ -89,7 +89,7 @@ impl MySqlConfig {
     /// 50 milliseconds.
     pub const DEFAULT_POLL_INTERVAL: Duration = Duration::from_millis(50);
     /// Seven days.
-    pub const DEFAULT_PRUNE_AFTER: Duration = Duration::from_secs(7 * 24 * 3_600);
+    pub const DEFAULT_PRUNE_AFTER: Duration = Duration::from_hours(7 * 24);
 
     const DEFAULT_PORT: u16 = 3306;
     const KEYS: [&str; 22] = [

@@ -97,7 +97,7 @@ impl PostgresConfig {
     /// 50 milliseconds.
     pub const DEFAULT_POLL_INTERVAL: Duration = Duration::from_millis(50);
     /// Seven days.
-    pub const DEFAULT_PRUNE_AFTER: Duration = Duration::from_secs(7 * 24 * 3_600);
+    pub const DEFAULT_PRUNE_AFTER: Duration = Duration::from_hours(7 * 24);
 
     const KEYS: [&str; 13] = [
         "table",

@@ -1,6 +1,5 @@
 //! Deployments for the conformance suite, each in a separate schema of one server.
 
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -1,7 +1,6 @@
 //! Helpers for stores that borrow from the application's connection pool.
 
 use std::fmt;
-use std::future::Future;
 use std::ops::{Deref, DerefMut};
 use std::pin::pin;
 use std::sync::Weak;

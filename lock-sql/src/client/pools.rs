@@ -2,7 +2,6 @@
 
 use std::any::Any;
 use std::fmt;
-use std::future::Future;
 use std::sync::{Arc, Mutex, Weak};
 
 use lock_core::kit::{Batcher, ConnectionPool, Connector, locked};

@@ -1,6 +1,5 @@
 //! [`Case`]: a test of one promise.
 
-use std::future::Future;
 use std::pin::Pin;
 
 use lock_core::Fault;

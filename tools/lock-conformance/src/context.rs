@@ -1,7 +1,6 @@
 //! [`Context`]: the deployment and the steps of a case.
 
 use std::collections::HashMap;
-use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 

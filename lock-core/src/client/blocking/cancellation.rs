@@ -1,6 +1,5 @@
 //! [`Cancellation`]: ends the waits of other threads.
 
-use std::future::Future;
 use std::sync::Arc;
 
 use tokio::sync::watch;

@@ -1,7 +1,5 @@
 //! [`Description`]: the blocking wrapper of a lock handle.
 
-use std::future::Future;
-
 use super::cancellation::Cancellation;
 use super::wait_for::wait_for;
 use crate::client::locks::options::{HasOptions, LockOptions, option_methods};

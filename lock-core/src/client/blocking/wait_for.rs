@@ -1,6 +1,5 @@
 //! [`wait_for`]: waits for a future on the caller's thread.
 
-use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use tokio::runtime::Handle;

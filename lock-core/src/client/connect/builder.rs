@@ -1,7 +1,6 @@
 //! [`Connect`]: from a URL to [`Locks`].
 
 use std::fmt;
-use std::future::{Future, IntoFuture};
 use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::Arc;

@@ -12,7 +12,7 @@
 //! not the store keeps up, so under lasting overload each would otherwise wait longer than the one before.
 
 use std::collections::VecDeque;
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Mutex;
 use std::task::Poll;

@@ -13,7 +13,6 @@
 //! All accesses are `SeqCst`. One side writes the phase and then reads the count, and the other does the reverse, so
 //! at least one of them sees the other's write.
 
-use std::future::Future;
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 
 use tokio::sync::Notify;

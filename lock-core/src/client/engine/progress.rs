@@ -3,7 +3,6 @@
 //! A release waits for as long as the [backlog](super::backlog) before it is answered. But the releases of a burst may
 //! complete in any order, so it also waits while other releases are answered, until a later one is among them.
 
-use std::future::Future;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 

@@ -30,7 +30,7 @@
 //! timer. Blocking work can even drop a guard after step 2. No task is left by then, so that thread waits in place.
 
 use std::cell::Cell;
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::mem;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};

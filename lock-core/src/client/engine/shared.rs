@@ -1,7 +1,6 @@
 //! [`Engine`]: the state that all locks of one `Locks` share.
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};

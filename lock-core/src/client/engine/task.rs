@@ -1,7 +1,6 @@
 //! [`run`]: the one task of an engine, which renews, detects losses and withdraws dropped claims.
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -3,7 +3,6 @@
 //! The task can outlive its caller, so it does not run under the caller's leases. But if it waits for one of them while
 //! the caller waits for it, neither ever continues. So it gets a [`Spawner`], which only the warning of that reads.
 
-use std::future::Future;
 use std::iter::successors;
 use std::sync::{Arc, Weak};
 

@@ -2,7 +2,6 @@
 //!
 //! As for locks, the work's future is stored once and its closure is boxed, so a job adds a constant to its size.
 
-use std::future::Future;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 

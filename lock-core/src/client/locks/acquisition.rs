@@ -1,6 +1,5 @@
 //! [`Acquisition`]: validates a request, and turns its grant into a guard.
 
-use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 

@@ -1,6 +1,5 @@
 //! [`AllOf`]: several locks that are acquired together.
 
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 

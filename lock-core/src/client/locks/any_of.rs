@@ -1,7 +1,6 @@
 //! [`AnyOf`]: one of several names.
 
 use std::collections::VecDeque;
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 //! A candidate is polled with its [`Stage`] locked, and the handle ends it only with that lock. So a leader never
 //! resigns during a step of its work, and its next poll finds the lease ended before it reaches the work.
 
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 use std::task::Poll;

@@ -1,7 +1,7 @@
 //! [`Election`] and its guard, [`Leader`].
 
 use std::fmt;
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::ops::Deref;
 use std::pin::{Pin, pin};
 use std::sync::Arc;

@@ -1,6 +1,5 @@
 //! [`EngineHandle`]: keeps an engine open for acquisitions.
 
-use std::future::Future;
 use std::sync::Arc;
 
 use tokio::runtime::Handle;

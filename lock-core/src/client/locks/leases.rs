@@ -1,6 +1,6 @@
 //! [`Leases`]: supervises work under the leases of any kind of guard.
 
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
 use std::task::Poll;

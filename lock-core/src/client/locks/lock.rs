@@ -1,6 +1,5 @@
 //! [`Lock`]: a named lock and its settings.
 
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 

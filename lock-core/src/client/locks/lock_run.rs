@@ -1,6 +1,5 @@
 //! [`Lock::run`] and its variants.
 
-use std::future::Future;
 use std::sync::Arc;
 
 use super::guard::Guard;

@@ -1,6 +1,5 @@
 //! [`MultiGuard`]: several leases as one.
 
-use std::future::Future;
 use std::time::Duration;
 
 use super::guard::sealed::Held;

@@ -41,7 +41,7 @@ pub(crate) type WriteMark = fn(HeldLease, WaitLimit, Moment) -> StoreCall<HeldLe
 impl LockOptions {
     /// The shortest TTL. With less, the margin and one round trip leave no validity.
     pub(super) const MIN_TTL: Duration = Duration::from_millis(10);
-    pub(super) const MAX_TTL: Duration = Duration::from_secs(30 * 86_400);
+    pub(super) const MAX_TTL: Duration = Duration::from_hours(30 * 24);
 
     pub(super) fn new(defaults: Defaults) -> LockOptions {
         LockOptions {

@@ -1,6 +1,5 @@
 //! [`Reentrant`]: the forms of `run` that work can call for a name that it holds.
 
-use std::future::Future;
 use std::mem;
 use std::pin::pin;
 

@@ -1,6 +1,5 @@
 //! [`RwLock`]: a named read-write lock.
 
-use std::future::Future;
 use std::sync::Arc;
 
 use super::description::description;

@@ -2,7 +2,6 @@
 //!
 //! The work's future is stored once, and its closure is boxed, so wrapping work adds a constant to its size.
 
-use std::future::Future;
 use std::panic::resume_unwind;
 use std::pin::pin;
 use std::sync::Arc;

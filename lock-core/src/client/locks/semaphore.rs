@@ -1,6 +1,5 @@
 //! [`Semaphore`]: a named semaphore.
 
-use std::future::Future;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 

@@ -6,8 +6,6 @@
 //!
 //! Users cannot name the markers, and so cannot follow the compiler's advice to choose one.
 
-use std::future::IntoFuture;
-
 /// The output of work, which must not be a future. Write `async |_| work().await`, not `async |_| work()`.
 pub trait AwaitTheWorkInsideTheClosure<M> {}
 

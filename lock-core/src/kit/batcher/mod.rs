@@ -11,7 +11,6 @@ mod state;
 mod tests;
 
 use std::fmt;
-use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 

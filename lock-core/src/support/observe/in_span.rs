@@ -1,6 +1,5 @@
 //! [`in_span`]: polls a future inside a span.
 
-use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 

@@ -1,6 +1,5 @@
 //! [`FirstConnection`]: more time for a store's first connection.
 
-use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! P6: a future that is dropped at any await point leaves nothing behind.
 
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;

@@ -1,6 +1,5 @@
 //! [`Client`]: acquires, uses, converts and releases locks at random.
 
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -4,7 +4,6 @@ mod connections;
 mod contest;
 mod panics;
 
-use std::future::Future;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

@@ -9,7 +9,6 @@ mod processes;
 mod syncs;
 
 use std::fs::{self, File};
-use std::future::Future;
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};

@@ -48,7 +48,7 @@ const DAY_SECONDS: u32 = 86_400;
 /// # fn main() -> leasehold::Result<()> {
 /// let nightly = "0 3 * * *".parse::<leasehold::Schedule>()?.in_time_zone("Europe/Berlin")?;
 /// let first = nightly.next_after(std::time::UNIX_EPOCH)?;
-/// assert_eq!(first, std::time::UNIX_EPOCH + std::time::Duration::from_secs(2 * 3600));
+/// assert_eq!(first, std::time::UNIX_EPOCH + std::time::Duration::from_hours(2));
 /// # Ok(()) }
 /// ```
 #[derive(Clone)]

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
 /// A clock that is set back further than this was wrong, so its planned times count for nothing.
-pub(in crate::client::jobs) const MAX_CLOCK_STEP: Duration = Duration::from_secs(3 * 3600);
+pub(in crate::client::jobs) const MAX_CLOCK_STEP: Duration = Duration::from_hours(3);
 
 /// The periods of the last [`MAX_CLOCK_STEP`] that a loop has started, or left to another host. A clock that is set
 /// back reaches them again, when the store may have dropped their records.

@@ -5,7 +5,6 @@
 //! only with the clock, and `passed` then keeps the loop from ticking for a planned time again.
 
 use std::fmt::Display;
-use std::future::Future;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 

@@ -9,7 +9,7 @@ use crate::client::jobs::records::record;
 use crate::client::jobs::records::span::Span;
 
 /// How long after its planned time a run may start, unless half of its period is less.
-const DEFAULT_GRACE: Duration = Duration::from_secs(5 * 60);
+const DEFAULT_GRACE: Duration = Duration::from_mins(5);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(in crate::client::jobs) struct Term {

@@ -13,7 +13,7 @@ use crate::client::locks::Guard;
 use crate::types::{Error, Result};
 
 /// How long a start counts as waiting after it last said so. It says so again after half of this time.
-const WAITING_TTL: Duration = Duration::from_secs(15 * 60);
+const WAITING_TTL: Duration = Duration::from_mins(15);
 
 impl<G: Guard> Starter<'_, G> {
     /// Returns the record that tells the caller why this start runs nothing.

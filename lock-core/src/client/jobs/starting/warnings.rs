@@ -14,7 +14,7 @@ use crate::types::duration_text::format_duration;
 /// The bounds of how long after a run another host of the same scheduler may start. Cron plans whole minutes, and
 /// timers are often delayed at random by up to an hour.
 const MIN_START_SPREAD: Duration = Duration::from_secs(45);
-const MAX_START_SPREAD: Duration = Duration::from_secs(90 * 60);
+const MAX_START_SPREAD: Duration = Duration::from_mins(90);
 
 /// A skip after an edit needs no action. But the same skip costs a second line on the name its run.
 const ONE_SCHEDULE: &str = "a name has one schedule, so if these are two jobs, give each its own name, and a shared lock \

@@ -35,7 +35,7 @@ pub(super) const WORKLOAD: Workload = Workload {
     runs_alone: true,
 };
 
-const LARGE_CLOCK_ERROR: Duration = Duration::from_secs(70 * 60);
+const LARGE_CLOCK_ERROR: Duration = Duration::from_mins(70);
 
 async fn run(hosts: Arc<Hosts>, mut random: Random) {
     let world = hosts.world.clone();
