@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use lock_core::kit::saturating_millis;
 use lock_core::{Error, ErrorKind, Holder, HolderInfo, LockName, Realm, Result, Share, Space};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -147,7 +148,7 @@ pub(crate) fn millis(time: Duration) -> u64 {
 
 pub(crate) fn unix_millis(time: SystemTime) -> u64 {
     let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    saturating_millis(since)
 }
 
 pub(crate) fn random_id() -> u64 {

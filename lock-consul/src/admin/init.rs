@@ -32,7 +32,7 @@ pub(crate) fn connect<'a>(config: &'a ConsulConfig, clock: &'a Clock) -> BoxFutu
         // The handle would keep the weaker guarantees for ever.
         let has_unknown_fact = facts.all().iter().any(|fact| fact.evidence == Evidence::Unknown);
         if has_unknown_fact && let Some(error) = interruption.get() {
-            return Err(Error::refused(error.kind(), error.to_string()).with_causes_of(error));
+            return Err(error.reworded(error.to_string()));
         }
         // The probes' connections would fill the agent when many processes of a host start within seconds.
         client.close_spare_connections();

@@ -111,11 +111,7 @@ impl<F: Fn(&str) -> Option<String>> Environment<F> {
 
     /// Adds the names of the applied variables to an error.
     pub(crate) fn explain(&self, error: Error) -> Error {
-        if self.used.is_empty() {
-            error
-        } else {
-            Error::refused(error.kind(), format!("{error} (using {})", self.used.join(", "))).with_causes_of(&error)
-        }
+        if self.used.is_empty() { error } else { error.reworded(format!("{error} (using {})", self.used.join(", "))) }
     }
 }
 

@@ -29,8 +29,7 @@ pub fn certificate_refusal(failure: &str) -> Option<String> {
 /// client after the client's handshake has ended, so that the client may see a broken connection only.
 pub fn suggest_certificate(error: Error) -> Error {
     if error.is_retryable() {
-        Error::refused(error.kind(), format!("{error}; if the server is up, check the client certificate"))
-            .with_causes_of(&error)
+        error.reworded(format!("{error}; if the server is up, check the client certificate"))
     } else {
         error
     }

@@ -11,6 +11,11 @@ const FIRST_DAY: Date = date(2000, 1, 1);
 
 const DAY_SECONDS: u64 = 24 * 3600;
 
+/// Converts a duration to whole milliseconds, or to `u64::MAX` if it has more.
+pub fn saturating_millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// Parses a duration such as `500ms`, `1m 30s` or `2days`.
 ///
 /// # Errors

@@ -101,5 +101,5 @@ pub(crate) fn explain(error: Error, supplied: Supplied) -> Error {
     if !used.is_empty() {
         text += &format!(" (using {})", used.join(", "));
     }
-    Error::refused(error.kind(), text).with_causes_of(&error)
+    error.reworded(text)
 }

@@ -48,7 +48,7 @@ impl Logins {
             [_, _] => "; the password came from MYSQL_PWD",
             _ => "",
         };
-        Error::refused(refusal.kind(), text).with_causes_of(refusal)
+        refusal.reworded(text)
     }
 }
 

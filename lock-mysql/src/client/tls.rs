@@ -61,7 +61,7 @@ pub(super) fn explain_wrong_name(error: Error, failure: &sqlx::Error) -> Error {
     }
     let remedy = "connect to a name in the certificate, or set sslmode=verify-ca, which accepts a certificate for any \
                   name from ca= or from any of the system's CAs";
-    Error::refused(error.kind(), format!("{error}; {remedy}")).with_causes_of(&error)
+    error.reworded(format!("{error}; {remedy}"))
 }
 
 fn warn_unencrypted() {

@@ -197,7 +197,7 @@ impl Connector {
             (_, None) => self.likely_mistake(login),
         };
         match hint {
-            Some(hint) => Error::refused(failure.kind(), format!("{failure}; {hint}")).with_causes_of(&failure),
+            Some(hint) => failure.reworded(format!("{failure}; {hint}")),
             None => failure,
         }
     }

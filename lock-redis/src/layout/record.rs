@@ -5,6 +5,7 @@ use std::num::NonZeroU32;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use lock_core::kit::saturating_millis;
 use lock_core::kit::{locked, unix_seconds};
 use lock_core::{Claim, FencingToken, HeldBy, Holder, HolderInfo, Realm, Share, Space};
 use serde_json::Value as Json;
@@ -130,7 +131,7 @@ impl InfoSuffixCache {
 
 /// Converts a duration to milliseconds, with a minimum of 1.
 pub(crate) fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX).clamp(1, i64::MAX as u64 / 4)
+    saturating_millis(time).clamp(1, i64::MAX as u64 / 4)
 }
 
 /// The TTL of a withdrawn request's tombstone. It outlasts both the withdrawn lease and an unresponsive connection.

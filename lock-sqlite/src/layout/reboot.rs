@@ -6,6 +6,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use lock_core::HolderInfo;
+use lock_core::kit::saturating_millis;
 use rusqlite::{Connection, params};
 use serde_json::{Value, json};
 
@@ -18,10 +19,9 @@ const HOLD_LENGTH: &str = "hold_ms";
 
 /// The `info` of a placeholder whose hold lasts for `length` from now.
 pub(crate) fn info_with_hold(info: Option<&HolderInfo>, length: Duration) -> String {
-    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let mut info = info.map_or_else(|| json!({}), |info| json!(info));
-    info[HOLD_UNTIL] = millis(time_of_day().saturating_add(length)).into();
-    info[HOLD_LENGTH] = millis(length).into();
+    info[HOLD_UNTIL] = saturating_millis(time_of_day().saturating_add(length)).into();
+    info[HOLD_LENGTH] = saturating_millis(length).into();
     info.to_string()
 }
 

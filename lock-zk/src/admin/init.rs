@@ -74,7 +74,7 @@ fn explain_lost_connection(error: Error) -> Error {
         "{error}; a session had opened, so the server or a proxy may have rejected a request that leasehold needs, as \
          ClickHouse Keeper does; if this persists, connect directly to ZooKeeper 3.6 or later"
     );
-    Error::refused(error.kind(), text).with_causes_of(&error)
+    error.reworded(text)
 }
 
 pub(crate) fn connect(config: ZkConfig, clock: &Clock) -> BoxFuture<'_, Result<(Context, Ensemble)>> {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use lock_core::kit::saturating_millis;
 use lock_core::{Claim, Error, Holder, HolderInfo, Share, kit};
 use serde::{Deserialize, Serialize};
 use zookeeper_client::Stat;
@@ -34,7 +35,7 @@ pub(crate) struct Extra {
 
 impl Extra {
     fn of(ttl: Duration) -> Extra {
-        Extra { ttl: u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX), ..Extra::default() }
+        Extra { ttl: saturating_millis(ttl), ..Extra::default() }
     }
 
     fn ttl(&self) -> Duration {

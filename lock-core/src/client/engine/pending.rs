@@ -501,7 +501,7 @@ async fn release_then_request(engine: Arc<Engine>, earlier: Claim, claim: Claim)
     if let Err(error) = engine.store.release(&earlier, earlier.linger(&engine.clock)).await {
         // Whatever became of that release, nothing was requested for `claim`.
         let text = format!("an earlier release of this holder must be repeated first, which failed: {error}");
-        return Err(Error::refused(error.kind(), text).with_causes_of(&error));
+        return Err(error.reworded(text));
     }
     engine.unanswered_releases.note_answered(&earlier);
     engine.store.request(&claim).await

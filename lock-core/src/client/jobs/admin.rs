@@ -21,6 +21,7 @@ use crate::client::locks::rounds::Rounds;
 use crate::client::locks::{Guard, Locks};
 use crate::contract::Listing;
 use crate::support::observe::Verb;
+use crate::types::duration_text::saturating_millis;
 use crate::types::{Error, ErrorKind, Guarantees, LockName, Result};
 
 /// Many stores scan all their keys for each page, so one page should have every job.
@@ -146,7 +147,7 @@ impl<G: Guard> Locks<G> {
         }
         let log = self.run_log(LockName::new(name)?);
         let now_ms = record::unix_millis(log.engine.clock.wall_time());
-        let pause = Pause::new(now_ms, now_ms.saturating_add(record::millis(duration)));
+        let pause = Pause::new(now_ms, now_ms.saturating_add(saturating_millis(duration)));
         let change = |contents: &mut Contents| {
             let is_job = contents.is_job();
             if is_job {
@@ -256,7 +257,7 @@ impl<G: Guard> Locks<G> {
             return Ok(0);
         }
         let now_ms = record::unix_millis(self.engine().clock.wall_time());
-        let cutoff_ms = now_ms.saturating_sub(record::millis(idle));
+        let cutoff_ms = now_ms.saturating_sub(saturating_millis(idle));
         let (overflow_records, jobs): (Vec<_>, Vec<_>) =
             self.names_with_text().await?.into_iter().partition(|name| OverflowName::parse(name).is_some());
         let mut pruned = 0;

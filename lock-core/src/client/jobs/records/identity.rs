@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::record::{self, RunOutcome, RunRecord};
 use crate::client::jobs::calendar::{Interval, PlannedTime, Schedule};
+use crate::types::duration_text::saturating_millis;
 use crate::types::{Error, Result};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -185,7 +186,7 @@ fn has_same_wall_time(run: &RunRecord, end_ms: u64, interval: &Interval) -> bool
     let our_end_ms = record::unix_millis(interval.end);
     let Some(wall_time) = interval.id.get(..WALL_TIME_BYTES) else {
         // The ID is a date. A period of another length ends at least one short day earlier or later.
-        return run.period == interval.id && end_ms.abs_diff(our_end_ms) < record::millis(23 * HOUR);
+        return run.period == interval.id && end_ms.abs_diff(our_end_ms) < saturating_millis(23 * HOUR);
     };
     let overlaps = our_start_ms < end_ms && run.period_start_ms.is_some_and(|start_ms| start_ms < our_end_ms);
     // Shorter periods are excluded, because a repeated hour has each time of day twice.

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use serde::{Deserialize, Serialize};
 
 use crate::types::Holder;
+use crate::types::duration_text::saturating_millis;
 
 /// How far the clocks of two hosts may differ before a record counts as coming from the future.
 const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(60);
@@ -242,12 +243,8 @@ pub(super) fn cut(text: &str, max_bytes: usize) -> &str {
     &text[..end]
 }
 
-pub(in crate::client::jobs) fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
-}
-
 pub(in crate::client::jobs) fn unix_millis(time: SystemTime) -> u64 {
-    millis(time.duration_since(UNIX_EPOCH).unwrap_or_default())
+    saturating_millis(time.duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
 pub(in crate::client::jobs) fn from_unix_millis(millis: u64) -> SystemTime {

@@ -12,6 +12,7 @@ use crate::client::jobs::records::log::RunLog;
 use crate::client::jobs::records::record;
 use crate::client::locks::{Guard, Locks};
 use crate::support::input::likely_mistake::MISTAKE_TARGET;
+use crate::types::duration_text::saturating_millis;
 use crate::types::{Error, LockName, Result};
 
 /// # Declaring a schedule
@@ -128,7 +129,7 @@ fn declare(
         Some(old) if predecessor != known => changes::replace(contents, &old, &declaration, now),
         _ => changes::put_in_force(contents, &declaration, after_ms(now), now),
     }
-    let grace_ms = declaration.grace.map(record::millis);
+    let grace_ms = declaration.grace.map(saturating_millis);
     contents.definitions.edit(declaration.schedule.text(), now, |definition| {
         definition.grace_ms = grace_ms;
         definition.set_undeclared_zone(false);

@@ -20,6 +20,7 @@ use crate::client::jobs::calendar::{Interval, Schedule, StoredZone};
 use crate::client::jobs::records::dropped::Dropped;
 use crate::client::jobs::records::record;
 use crate::client::jobs::records::span::Span;
+use crate::types::duration_text::saturating_millis;
 
 /// These limits keep the definitions well below the size limit of the text.
 pub(super) const MAX_DEFINITIONS: usize = 24;
@@ -93,7 +94,7 @@ impl Definition {
             has_planned_times: declaration.has_planned_times,
             since_ms,
             is_successor: false,
-            grace_ms: declaration.grace.map(record::millis),
+            grace_ms: declaration.grace.map(saturating_millis),
             dropped: Dropped::default(),
             excused: Vec::new(),
             waiting_until_ms: None,
@@ -176,7 +177,7 @@ impl Definition {
     /// `interval` may be of a successor or another zone, which plans the same run up to half a period earlier.
     pub(super) fn dropped_range(&self, interval: &Interval) -> Option<Span> {
         let from_ms = record::unix_millis(interval.start);
-        let first_half = Span { from_ms, until_ms: from_ms + record::millis(interval.length() / 2) };
+        let first_half = Span { from_ms, until_ms: from_ms + saturating_millis(interval.length() / 2) };
         self.dropped.range_in(first_half)
     }
 
@@ -239,7 +240,7 @@ impl Definition {
         }
         // A cron line need not repeat the grace that its deployment has declared.
         if let Some(grace) = declaration.grace {
-            self.grace_ms = Some(record::millis(grace));
+            self.grace_ms = Some(saturating_millis(grace));
         }
     }
 

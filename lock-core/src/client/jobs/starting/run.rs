@@ -11,6 +11,7 @@ use crate::client::jobs::records::record::{self, RunOutcome, RunRecord};
 use crate::client::locks::leases::{HasLeases, Leases};
 use crate::client::locks::{Guard, LockGuard, MultiGuard};
 use crate::types::cause::Cause;
+use crate::types::duration_text::saturating_millis;
 use crate::types::{Effect, Error, ErrorKind, LossReason, Moment, Result};
 
 /// The result of starting a [`Job`](crate::Job).
@@ -124,7 +125,7 @@ impl<G: Guard> Run<G> {
     }
 
     pub(in crate::client::jobs) fn succeeded(&self) -> RunRecord {
-        let duration_ms = Some(record::millis(self.log.engine.clock.now().since(self.began)));
+        let duration_ms = Some(saturating_millis(self.log.engine.clock.now().since(self.began)));
         RunRecord { outcome: RunOutcome::Succeeded, duration_ms, ..self.record.clone() }
     }
 
