@@ -18,8 +18,6 @@ Chapter = dict[str, Any]
 ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"
 README = ROOT / "README.md"
-# Not a chapter. It is shown among the linked files, which the search leaves out.
-EARLIER_CHANGES = DOCS / "changelog-early-releases.md"
 # Code is matched too, so that a link inside it is left alone.
 CODE_OR_LINK = re.compile(r"^ *```.*?^ *```|`[^`\n]*`|\]\((?P<link>[^)\s]+)\)", re.MULTILINE | re.DOTALL)
 IMAGES = {".png", ".svg"}
@@ -28,7 +26,7 @@ IMAGES = {".png", ".svg"}
 def book_path(file: Path) -> Path:
     if file == README:
         return Path("index.md")
-    if file.is_relative_to(DOCS) and file.suffix in {".md", *IMAGES} and file != EARLIER_CHANGES:
+    if file.is_relative_to(DOCS) and file.suffix in {".md", *IMAGES}:
         return file.relative_to(DOCS)
     name = str(file.relative_to(ROOT)).removesuffix(".md")
     return Path("files", f"{name}.md")

@@ -24,7 +24,6 @@ from urllib.parse import unquote
 
 ROOT = Path(__file__).resolve().parent.parent
 SUMMARY = ROOT / "docs/SUMMARY.md"
-EARLIER_CHANGES = ROOT / "docs/changelog-early-releases.md"
 # These files mention the pages of their own release.
 FROZEN = "tests/compat/"
 CODE_BLOCK = re.compile(r"^ *```.*?^ *```", re.MULTILINE | re.DOTALL)
@@ -82,7 +81,7 @@ def problems(name: str, manual: str) -> Iterator[str]:
     is_manual = name == "README.md" or name.startswith("docs/")
     if is_manual and "```rust" in text and f'"../{name}"' not in manual:
         yield "has Rust snippets; add it to src/manual.rs"
-    is_chapter = name.startswith("docs/") and file not in {SUMMARY, EARLIER_CHANGES}
+    is_chapter = name.startswith("docs/") and file != SUMMARY
     if is_chapter and name.removeprefix("docs/") not in relative_links(read(SUMMARY)):
         yield "is not in the book; add it to docs/SUMMARY.md"
 
