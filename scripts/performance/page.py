@@ -217,13 +217,12 @@ def idle_fields(run: dict[str, Any], rows: list[Row]) -> dict[str, str]:
     }
 
 
-def feature_fields(run: dict[str, Any], rows: list[Row]) -> dict[str, str]:
-    return {
-        "feature_warnings": warnings(run),
-        "features": (features.overview(select(rows, part="features")) + "\n" + failures(rows)).rstrip(),
-        "feature_commit": run.get("commit") or "unknown",
-        "feature_machine": machine(run),
-    }
+def feature_summary(directory: Path) -> str:
+    """The table of the features, if the directory has their figures."""
+    if not (directory / "performance/features.json").exists():
+        return ""
+    run, rows = read_run(directory, "features.json")
+    return f"{warnings(run)}{features.overview(select(rows, part='features'))}\n{failures(rows)}"
 
 
 def figures_file(directory: Path, name: str) -> Path:
@@ -246,11 +245,11 @@ def main() -> None:
     baseline = select(all_rows, client="baseline")
     rows = [row for row in all_rows if row not in baseline]
     fields = speed_fields(run, rows)
-    fields |= feature_fields(*read_run(directory, "features.json"))
     fields |= idle_fields(*read_run(directory, "idle.json"))
     page = string.Template(TEMPLATE.read_text(encoding="utf-8")).substitute(fields)
     (directory / PAGE).write_text(page, encoding="utf-8")
     (directory / "performance/fleets.svg").write_text(chart.render(select(rows, part="fleet")), encoding="utf-8")
+    print(f"\n{feature_summary(directory)}")
     print(f"\n{summary.render(rows, baseline)}")
     print(f"\nwrote {directory / PAGE}")
 
