@@ -1,4 +1,4 @@
-//! The scenarios in `docs/reference/semantics.md`, and their deployments in `docs/internals/platform-checks.md`.
+//! The scenarios and deployments in `docs/reference/semantics.md`.
 
 use std::collections::BTreeMap;
 
@@ -26,9 +26,7 @@ impl Table {
     pub(crate) fn read() -> Table {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/semantics.md");
         let text = std::fs::read_to_string(path).unwrap();
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/internals/platform-checks.md");
-        let setups = std::fs::read_to_string(path).unwrap();
-        let deployments: Vec<_> = rows(&setups, "| Deployment |").flat_map(|cells| quoted(cells[0])).collect();
+        let deployments: Vec<_> = rows(&text, "| Deployment |").flat_map(|cells| quoted(cells[0])).collect();
         let scenarios = rows(&text, "| Scenario |").map(|cells| Row::parse(&cells, &deployments)).collect();
         Table { scenarios, deployments }
     }
@@ -60,6 +58,8 @@ impl Row {
         let runs = deployments.iter().filter(|deployment| named.contains(deployment) != lists_exclusions);
         let mut outcomes: BTreeMap<_, _> = runs.map(|deployment| (deployment.clone(), letter(usual))).collect();
         assert!(!outcomes.is_empty(), "{name} runs on no deployment");
+        // A remark follows a full stop.
+        let exceptions = exceptions.split_once(". ").map_or(exceptions, |(list, _remark)| list);
         for exception in exceptions.split_terminator("; ") {
             let (word, on) = exception.split_once(" on `").expect("an exception such as: safe on `zk`");
             for deployment in quoted(&format!("`{on}")) {
