@@ -140,6 +140,14 @@ impl<G: Guard> Connect<G> {
     #[doc(hidden)]
     pub fn for_command(mut self) -> Self {
         self.is_command = true;
+        self.registry.is_for_command = true;
+        self
+    }
+
+    /// Stores no process ID with the leases, for `leasehold acquire`, which exits while they are held.
+    #[doc(hidden)]
+    pub fn without_pid(mut self) -> Self {
+        self.settings.omits_pid = true;
         self
     }
 

@@ -529,7 +529,10 @@ impl<G: Guard> Locks<G> {
 
     /// Like [`of`](Locks::of), for a store that may connect later.
     pub(crate) fn of_slot(store: StoreSlot, settings: Settings) -> Locks<G> {
-        let info = HolderInfo::of_this_process(&settings.holder_text);
+        let mut info = HolderInfo::of_this_process(&settings.holder_text);
+        if settings.omits_pid {
+            info.pid = 0;
+        }
         let call_timeout = settings.call_timeout.unwrap_or(Locks::DEFAULT_CALL_TIMEOUT);
         let engine = engine::new(store, settings.clock, call_timeout, info);
         let owner = EngineHandle::new(engine, settings.defaults, settings.alternatives);

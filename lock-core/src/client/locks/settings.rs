@@ -19,6 +19,8 @@ pub(crate) struct Settings {
     /// If it is not set, the default, or longer if the timeouts in the store's URL require it.
     pub(crate) call_timeout: Option<Duration>,
     pub(crate) holder_text: String,
+    /// True if the leases outlive this process. Its ID would make their holder look dead.
+    pub(crate) omits_pid: bool,
     pub(crate) defaults: Defaults,
     /// Suggests other stores when a guarantee is missing.
     pub(crate) alternatives: Option<Alternatives>,
@@ -49,6 +51,7 @@ impl Default for Settings {
             clock: Clock::system(),
             call_timeout: None,
             holder_text: String::new(),
+            omits_pid: false,
             defaults: Defaults { ttl: DEFAULT_TTL, wait: None },
             alternatives: None,
             moving: None,
