@@ -22,6 +22,8 @@ mod etcd;
 mod fence;
 mod fence_guide;
 mod file;
+#[cfg(feature = "redis")]
+mod first_connection;
 #[cfg(all(feature = "etcd", feature = "postgres", feature = "redis"))]
 mod fleet_move;
 mod flock;
@@ -36,6 +38,7 @@ mod interrupts;
 mod job_cost;
 mod job_guide;
 mod loss;
+mod messages;
 mod missing_store;
 mod mistakes;
 #[cfg(all(feature = "postgres", feature = "redis"))]
@@ -53,6 +56,7 @@ mod quorum;
 mod recipes;
 #[cfg(feature = "redis")]
 mod redis;
+mod relative_paths;
 mod releases;
 mod remedies;
 mod repeat;
