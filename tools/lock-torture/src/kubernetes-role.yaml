@@ -1,1 +1,1 @@
-../../docs/deploy/kubernetes-role.yaml
+../../../docs/deploy/kubernetes-role.yaml
