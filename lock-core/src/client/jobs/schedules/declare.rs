@@ -9,7 +9,6 @@ use crate::client::jobs::calendar::Schedule;
 use crate::client::jobs::job::Job;
 use crate::client::jobs::records::format::Contents;
 use crate::client::jobs::records::log::RunLog;
-use crate::client::jobs::records::record;
 use crate::client::locks::{Guard, Locks};
 use crate::support::input::likely_mistake::MISTAKE_TARGET;
 use crate::types::duration_text::saturating_millis;
