@@ -67,6 +67,8 @@ needed_by_full=(
   promtool:prometheus
   /usr/sbin/haproxy:haproxy
   /usr/sbin/pgpool:pgpool2
+  /usr/sbin/ip:iproute2
+  /usr/sbin/nft:nftables
   chromium:chromium
   chromedriver:chromium-driver
   systemd-analyze:systemd
