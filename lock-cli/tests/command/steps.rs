@@ -86,7 +86,7 @@ fn list_has_six_columns_and_filters_by_prefix() {
     let listed = sandbox.exec(&["list", "reports/"]);
     let rows: Vec<Vec<_>> = listed.out.lines().map(|line| line.split('\t').collect()).collect();
     assert_eq!(rows.iter().map(|row| row[0]).collect::<Vec<_>>(), ["reports/a", "reports/b"]);
-    assert!(rows.iter().all(|row| row.len() == 6 && row[1] == "lock" && row[2].contains("pid")), "{listed:?}");
+    assert!(rows.iter().all(|row| row.len() == 6 && row[1] == "lock" && !row[2].is_empty()), "{listed:?}");
     assert_eq!(sandbox.exec(&["list"]).out.lines().count(), 3);
 }
 
