@@ -167,6 +167,9 @@ pub(crate) fn not_a_lock(key: &str) -> Error {
 }
 
 /// Classifies a connection failure. A certificate is rejected before any request is read.
+///
+/// An agent that rejects a certificate without giving the reason counts as unavailable. Treating every unrecognized
+/// refusal as final would end waits during a failover.
 pub(crate) fn classify_transport(action: &str, agent: &str, why: &(dyn StdError + 'static), effect: Effect) -> Failure {
     // The innermost cause is the most actionable one.
     let mut cause = why;

@@ -18,9 +18,43 @@ use crate::config::ConsulConfig;
 use crate::protocol::editor::Editors;
 use crate::protocol::{Context, acquire, publish, release, renew, runs, wait};
 
-/// The Consul store. The manual's `docs/internals/consul.md` has its key layout.
+/// The Consul store.
 ///
 /// Each handle is independent, like a separate process. All locks of one handle share its sessions.
+///
+/// # Connections
+///
+/// Each connection carries one HTTP request at a time, so a late reply cannot be mistaken for another. A process uses
+/// up to 16 connections for requests, 16 for releases, 8 for renewals and 8 for waiting. Idle ones are closed, except
+/// one for renewals while locks are held. At an agent's connection limit, a process's calls share the connections that
+/// it has.
+///
+/// Behind a proxy that accepts new connections and then closes or ignores them, a holder keeps renewing, but its
+/// release can fail. The release is retried in the background. Until a new connection works or the session ends, the
+/// lock stays held.
+///
+/// # Semaphores
+///
+/// Consul's format keeps a semaphore's holders in one document, and only one write to it can win at a time. A process
+/// combines its simultaneous requests and releases into one write, but processes race each other.
+///
+/// - A busy process writes for a distant one that keeps losing those races. Consul's own clients do not, so a busy one
+///   can shut out a distant process.
+/// - Combined writes make turns between busy processes less even, because one process can be served several permits at
+///   once. Allow for that in `wait`. The permits of one write have the same token.
+/// - If the reply to such a write is lost, all of its tries and releases can fail. They leave no permit behind, so
+///   retry the tries. Until the response timeout ends that write, the process's other calls for the semaphore wait
+///   behind it.
+/// - Each permit needs a session, and a process opens at most 16 at a time. Far from Consul, a burst of hundreds of
+///   tries therefore times out. Limit their concurrency to a few dozen.
+/// - `try_acquire_many` can be refused although permits are free.
+///
+/// # Limits
+///
+/// - Requests for free locks are batched, but each refusal needs a call. So a large burst of tries can time out, and so
+///   can a request at the very end of a wait. Such a call has an unknown effect, even if it was never sent. Retry it.
+/// - A process is notified for only four to eight names at a time, and polls the others, whose handovers take up to
+///   half a second. Allow for that in `wait`, or spread the names over more processes.
 pub struct ConsulStore {
     cx: Arc<Context>,
     editors: Editors,

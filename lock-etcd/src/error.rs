@@ -132,6 +132,9 @@ const UNAVAILABLE: i32 = 14;
 const UNAUTHENTICATED: i32 = 16;
 
 /// Classifies a failure of `action` at `member`.
+///
+/// A member that rejects a certificate without giving the reason counts as unavailable. Treating every unrecognized
+/// refusal as final would end waits during a failover.
 pub(crate) fn classify(action: &str, member: &str, failure: &etcd_client::Error) -> Failure {
     let (code, causes) = match failure {
         etcd_client::Error::GRpcStatus(status) => (status.code() as i32, causes(status.message(), status)),

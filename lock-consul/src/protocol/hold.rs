@@ -20,6 +20,9 @@
 //! If the timer cannot be started, other clients wait until the blocker expires. If the blocker ends early with its
 //! agent, the timer no longer counts: after the blocker's lock-delay, only each client's wall clock keeps the hold.
 //!
+//! A restart or a change of leader restarts a timer. Once the releasing process has exited, Consul's own clients stay
+//! blocked for up to twice the hold.
+//!
 //! # Example
 //!
 //! A releases at 0 s, with 60 s of its hold left.

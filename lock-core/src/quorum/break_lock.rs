@@ -49,6 +49,11 @@ impl Quorum {
             // The members that failed could complete a majority.
             return Err(self.too_few(self.len() - failed.len(), &failed, Effect::Unknown));
         }
+        // In a rare case, the holder keeps its lock although a majority has evicted it. The break fails at one member
+        // and stalls at another, while the holder reaches all of them and renews about once a second. With a delayed
+        // renewal, or a longer member timeout here than the holder's, it can regain the first member before the last
+        // one evicts it. Another read would only narrow that race. It could also report a true break as unknown, which
+        // loses the token with which the operator raises the fence.
         let free_in = evicted.iter().map(|broken| broken.free_in).max().unwrap_or(Duration::ZERO);
         let rules = self.rules();
         let by = rules.shown(evicted.iter().map(|broken| broken.evicted.clone()), 1).into_iter().next();

@@ -3,6 +3,10 @@
 //! A round has three steps: a majority *promises* to ignore earlier proposals, a majority *accepts* a seat map, and
 //! the seated members *learn* it. A seat map is decided once a majority has accepted it. A proposer adopts the latest
 //! seat map that its promising majority has accepted, so a later round cannot undo a decision.
+//!
+//! There are two kinds of decision. A majority of all members decides the *founders*, which take their seats at first
+//! use. A majority of the founders decides each join, because a newcomer could vote for its own seat and then forget
+//! it.
 
 use std::sync::Arc;
 use std::time::Duration;

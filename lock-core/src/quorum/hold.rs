@@ -2,6 +2,9 @@
 //!
 //! If A and B have the lease and B misses the release, only a hold at C keeps the next caller from a majority. But if
 //! both report that the lease is gone, a hold at C would only keep C out of the next lease.
+//!
+//! If one member's reply to the grant is lost, and another member forgets that lease, the hold is not on a majority.
+//! The release can then report the lease as lost.
 
 use std::time::Duration;
 

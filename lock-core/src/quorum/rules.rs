@@ -45,6 +45,9 @@ impl Rules {
     }
 
     /// The time until a member's lease counts as a vote (zero if it already does), or why it never will.
+    ///
+    /// The grant itself reports how far back its server remembers, because a separate query could be answered before a
+    /// restart.
     pub(super) fn vote_in(&self, lease: &Lease) -> Result<Duration, &'static str> {
         // "An instance that restarted makes itself unavailable for a bit more than the maximum
         // TTL."

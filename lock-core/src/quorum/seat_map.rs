@@ -11,6 +11,7 @@ use crate::types::{Error, ErrorKind, Realm};
 /// take a free seat.
 ///
 /// There is one seat per member, so any two majorities share a member that kept its data.
+/// Giving an emptied member its old seat would be unsafe, because a token that it acknowledged may still be in flight.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SeatMap {
     /// Number of quorums that the members have formed, including this one. A member leaves a quorum

@@ -1,4 +1,8 @@
 //! [`Withdrawal`]: releases the votes of a request that was not granted.
+//!
+//! A withdrawal runs on the caller's runtime. If a later attempt wins without a slow member, and that runtime then
+//! idles or ends while the guard lives on, the withdrawal stays unfinished there. That member never joins the lease,
+//! which so survives one failed member fewer.
 
 use std::sync::Arc;
 use std::time::Duration;

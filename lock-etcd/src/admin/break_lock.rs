@@ -75,6 +75,10 @@ pub(crate) async fn break_lock(
 /// Exclusion depends on the queue: deleting the key of a waiter that has just been admitted would give the name two
 /// holders. So the deletion is conditional on the keys that keep the waiter out. Keys ahead can only leave or admit
 /// more, so a waiter that they still block was never admitted.
+///
+/// The same transaction writes a marker, which a waiter reads only when it finds its key gone. So an evicted waiter
+/// leaves the queue at once, and fails within 10 s, or 20 s if it is `fixed()`. Without the marker, as after a long
+/// pause, it queues again at the back.
 pub(crate) async fn evict_waiter(cx: &Context, name: &LockName, seen: &HeldBy) -> Result<Option<Eviction>> {
     let refuse =
         |why: &str| Error::invalid_config(format!("cannot evict a waiter for \"{name}\": {why}; stop its process"));

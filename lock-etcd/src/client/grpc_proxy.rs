@@ -6,7 +6,8 @@
 //!
 //! So a stream can miss its reply. With a TTL of 30 s, A opens a stream and is answered at 0 s. B opens one just before
 //! A's closes. The proxy sees no reason to renew again, and B would wait until 10 s. A busy proxy can also drop a reply
-//! that arrives before it has counted the stream's request.
+//! that arrives before it has counted the stream's request. With the application's client, that renewal times out
+//! although etcd has renewed the lease.
 //!
 //! Nothing here proves a renewal. The caller asks afterwards how long the lease lasts.
 

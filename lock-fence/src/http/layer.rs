@@ -47,7 +47,9 @@ use super::service::FenceService;
 ///   handler's write can still be running.
 /// - On HTTP/2, a streamed upload that waits for the fence occupies its connection's flow-control window, and can
 ///   stall the upload that holds the pass. Make the server's connection window twice the sum of its stream windows.
+///   With hyper, set `.max_concurrent_streams(16).initial_connection_window_size(32 << 20)`, or use HTTP/1.1.
 /// - A refused request's streamed body is not read, so its client may see a closed connection instead of the status.
+///   Send `Expect: 100-continue` with a body that may exceed 2 MiB.
 /// - All instances of a service must share one fence: the same file on one machine, or a fence in their
 ///   shared database.
 /// - A sequencer is not a secret and does not authenticate the sender.

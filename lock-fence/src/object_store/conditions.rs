@@ -3,6 +3,9 @@
 //! The check writes a [`Sidecar`]'s own content back with a false condition. A correct server changes nothing. Some
 //! releases of MinIO create a missing object instead, so the check prefers a name that readers of the data skip. That
 //! object is never deleted, because a concurrent check would take its recreation for an ignored condition.
+//!
+//! A server that ignores only `If-None-Match` goes unnoticed while neither object exists, and then lets two holders
+//! create the same object.
 
 use std::sync::OnceLock;
 

@@ -1,6 +1,8 @@
 //! Reading holders and waiters with plain commands, for a user who may not run scripts.
 //!
 //! These reads are not atomic. Their order ensures that a lease that lasts throughout is never missed.
+//!
+//! Without `TIME`, the server's clock is derived from `PEXPIRETIME`, which needs Redis 7.
 
 use std::collections::HashMap;
 use std::time::Duration;

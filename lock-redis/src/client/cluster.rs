@@ -1,6 +1,10 @@
 //! [`Cluster`]: the nodes of a cluster, and redirections between them.
 //!
 //! `redis` has one retry count for redirections and broken connections, so it would resend a call that may have run.
+//!
+//! While a slot migrates, its node refuses a call that names an absent key, and a script that uses a key after deleting
+//! it. Renewals and releases therefore retry with only the keys that exist. Grants, and the first run record of a job,
+//! need absent keys and must wait.
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;

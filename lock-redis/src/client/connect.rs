@@ -39,6 +39,8 @@ pub(crate) struct Connector {
     pub(super) own: Option<Handle>,
     /// Set for good when any connection of the store cannot receive pushes. That includes the application's
     /// connection, whose pushes go to the application.
+    ///
+    /// So if an address moves from Kvrocks to Redis, the waiters keep polling until the program restarts.
     pub(crate) must_poll: Arc<AtomicBool>,
     /// Commands without effect, which the next connection sends with its own queries. It then loads the scripts only
     /// if one of these commands lacks its script.

@@ -1,4 +1,6 @@
 //! [`Server`]: the main connection to one server, which all runtimes share.
+//!
+//! A lock is requested only while this connection is open, so its renewals and its release need no new login.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;

@@ -2,6 +2,9 @@
 //!
 //! Each protocol step is one script, which makes its check and its write atomic. Names are passed as keys and
 //! everything else as arguments, so user input is never part of a script.
+//!
+//! Tokens are passed as text, because Lua's number conversions are slow. The scripts also run on compatible servers, so
+//! they accept text before an error code, and pass only numbers to `math.min`, as Lua 5.4 requires.
 
 use std::borrow::Cow;
 use std::sync::OnceLock;

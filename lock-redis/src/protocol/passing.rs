@@ -11,6 +11,10 @@
 //! 2. A notification is sent only after its lease is written. It is read only from the node that owns the lock, which
 //!    syncs its log before it answers. Another node of a cluster may have it sooner.
 //! 3. A token from a notification is recorded only if it answers the latest request, and is plausible.
+//!
+//! The release only wakes the waiter if that has no subscription, or if the release has a minimum hold or a tombstone.
+//! A store never asks if it has `wait`, `durable=true` or `failover=synchronous`, because a notification could then
+//! arrive before its lease is safe.
 
 use std::time::Duration;
 

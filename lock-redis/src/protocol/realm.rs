@@ -1,4 +1,12 @@
 //! The realm of the data: reading it, starting a new one, and running scripts that depend on it.
+//!
+//! The *realm* is a random ID that is stored with the data. Each counter's key contains it, so a script that finds no
+//! counter has met either a new counter or another realm. The client then reads the realm again.
+//!
+//! On a cluster, a slot can lose its counter while the realm's slot survives. So each used slot has an *origin*: a
+//! random ID that is lost together with the counter. Before creating a counter, a client registers the slot's origin
+//! beside the realm. If another origin is registered in that realm, the slot has lost its data, and a new realm starts.
+//! Counters without an origin are registered when an operator starts a new realm.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,21 @@
 //! Waiting for a release, or for a claim's turn in the queue.
+//!
+//! Each store has a random *inbox*, a channel to which it subscribes once per connection. A release, withdrawal,
+//! downgrade or break publishes `@<holder>` there for the first waiter, and for those that now fit. A sharer that is
+//! granted from the queue wakes the next four that fit. A missed wake-up costs at most the time until the waiter's next
+//! request.
+//!
+//! A release is also published on the name's channel, for observers and for waiters that lack the queue's privileges. A
+//! queued waiter subscribes to that channel only if it is first and has not seen the holder arrive from the queue. The
+//! holder may then be a client that does not know the queue.
+//!
+//! Waiters poll instead if any connection of the store cannot receive pushes. They also poll on a server with full
+//! memory that refuses subscriptions, as Redis 8.8 does. Observers poll much less often than waiters, because no
+//! handover depends on them.
+//!
+//! A waiting writer also leaves a *mark*, for readers that ignore the queue, but only while it is first. A mark from
+//! further back would block the sharers that the writer waits behind. The members of a quorum never queue, and rely on
+//! marks alone.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,6 +2,9 @@
 //!
 //! Each request covers a batch of nodes, because a request costs the server far more than one operation in it. Only one
 //! is in flight, because a session's heartbeats and grants wait behind its earlier requests.
+//!
+//! Deletions have their own transactions. In a batch of grants, one container that is no longer empty would abort them
+//! all.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

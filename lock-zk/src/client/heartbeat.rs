@@ -6,6 +6,9 @@
 //! sent a tick after an earlier one was answered proves that the list has arrived, so the session lasts from
 //! when the *earlier* write was sent. If the client changed servers in between, the new server has reported the
 //! session to the leader, which counts too.
+//!
+//! A lease needs four ticks, because a heartbeat takes one and counts from its start. Renewals start two ticks earlier
+//! than on other stores, so that a lease survives an equally long outage.
 
 use std::time::Duration;
 

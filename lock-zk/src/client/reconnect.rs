@@ -8,6 +8,10 @@
 //! requests, the watches and its check for older data are kept.
 //!
 //! A probe is a temporary session with one server. That is a quorum write, so the sessions of a store share their probes.
+//!
+//! A process that gets no answer makes about one attempt a second. An abandoned attempt still costs the server its
+//! work, so enough processes can keep an ensemble overloaded. Longer pauses would help little, because each attempt is
+//! abandoned after the response timeout, and they would delay the way past a dead server.
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex};

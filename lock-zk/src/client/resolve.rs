@@ -3,6 +3,9 @@
 //! The client treats a name as one server, and never gets past its first address if that is silent. So a name
 //! with several addresses is replaced by those that respond. A name with one address is kept: the client
 //! resolves it on every connection, and so follows a server that moves.
+//!
+//! A name with a silent address therefore delays each new session by a quarter of the connect timeout. With TLS, the
+//! name cannot be replaced, so connecting times out if its first address is silent.
 
 use std::collections::HashMap;
 use std::io;

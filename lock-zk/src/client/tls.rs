@@ -36,6 +36,9 @@ fn with_files(connector: Connector, files: &TlsFiles) -> Result<Connector> {
 }
 
 /// Replaces a connection error with a certificate error, if a certificate is refused at every server.
+///
+/// If a server rejects a certificate without giving the reason, the error stays `Unavailable`. Treating every
+/// unrecognized refusal as final would end waits during a failover.
 pub(crate) async fn explain(error: Error, config: &ZkConfig) -> Error {
     if error.kind() != ErrorKind::Unavailable {
         return error;

@@ -23,6 +23,9 @@ const ENSEMBLE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// now leads to another ensemble, or to different data, that session is refused for both grants and reads. An existing
 /// session never moves to other data: an ensemble that does not know it reports it as expired, and one that is behind
 /// what the session has seen, as after a restore, rejects it.
+///
+/// A restored backup has the same realm. It is detected only until the ensemble has made as many transactions as it
+/// lost, and each connection counts as two.
 #[derive(Debug)]
 pub(crate) struct RealmNode {
     path: String,

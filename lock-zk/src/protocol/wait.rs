@@ -1,4 +1,7 @@
 //! Waiting: a waiter watches the one entry whose deletion may admit it. For a permit, that is any entry.
+//!
+//! A woken waiter reads the queue again, because its predecessor may have given up or been replaced, or its own node
+//! may have been deleted. Only a handover within its session saves that read.
 
 use std::time::Duration;
 

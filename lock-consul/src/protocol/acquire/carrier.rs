@@ -1,4 +1,9 @@
 //! The session of a request, and the lease that is granted on it.
+//!
+//! Waiting does not renew a session. So a waiter can be granted just before its session expires. If Consul is
+//! unreachable at that moment, the work starts with a nearly expired lease, and is cancelled with `Lost` unless a
+//! renewal succeeds in time. If the session expires just as the lock is granted at the wait limit, the call fails as in
+//! an outage.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -21,6 +21,9 @@
 //! 3. Batches run on the background runtime. On a caller's runtime, they would stop whenever that is idle or ending,
 //!    and so would every release behind them.
 //! 4. What is wrong with one request fails no other change. The others are at most told to try again.
+//!
+//! An unanswered batch holds up the later ones until the response timeout. If the process exits before then, without a
+//! `shutdown`, the releases behind it are never sent, and their permits stay held until their sessions end.
 
 mod draft;
 

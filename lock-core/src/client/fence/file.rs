@@ -6,6 +6,10 @@
 //! of the file itself, and has checked that this file is still the one at the path: a separate lock
 //! file alone could be removed, and then two processes would write. A new file is locked before it
 //! is renamed. A writer that may not replace the file keeps appending to it.
+//!
+//! A replacement keeps the file's owner, mode and Linux ACL. A writer that lacks the permission for that, such as a
+//! member of the file's group, repairs a torn end in place. The file then grows by one line per holder, until its owner
+//! or root records a token.
 
 use std::io::ErrorKind as Io;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,7 @@
 //! [`Journal`]: the append-only records of a fence's file.
+//!
+//! A damaged file is refused. The exceptions are a truncated file, and up to 1.5 kB of zeros at its end, which look
+//! like an interrupted write.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead, BufReader, ErrorKind as Io, Read};

@@ -154,6 +154,9 @@ impl Fence {
     /// Entering the same handle again with the highest token writes nothing. While a handle has a pass
     /// for any name, it locks the file, and other handles and processes wait.
     ///
+    /// That lock is not a queue. A process whose passes always overlap keeps other processes waiting, so give a busy
+    /// service a dedicated file.
+    ///
     /// Keep the file on a local disk (see [`filesystem`](Fence::filesystem)). Never remove it or
     /// restore an older copy, because the fence would then admit stale tokens. A user with read-only
     /// access can list the fence but cannot record tokens.

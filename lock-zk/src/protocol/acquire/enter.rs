@@ -1,4 +1,6 @@
-//! Entering a queue: the node is created and the queue is read in one round trip.
+//! Entering a queue: the node's creation and the queue's read are sent together.
+//!
+//! They often take two round trips all the same, because `zookeeper-client` does not set `TCP_NODELAY`.
 
 use std::sync::Arc;
 

@@ -2,6 +2,9 @@
 //!
 //! The node of a waiter that dies stays in the queue, and then holds the lock, until its session ends. So a
 //! claim with a long TTL waits with a placeholder on a short session, and moves its node when it is admitted.
+//!
+//! The replacement has a candidate's value inside a record. So Curator shows that JSON as the value of a leader that
+//! has waited with a long TTL.
 
 use std::sync::Arc;
 use std::time::Duration;
