@@ -1,21 +1,29 @@
 #!/usr/bin/env python3
-"""Holds the structure of every crate: no import cycle between its files or its top-level modules, and the layers of
-lock-core and of a store.
+"""Holds the structure of every target of the workspace: libraries, programs, tests, examples and benchmarks.
+
+No target has an import cycle between its files or its top-level modules. lock-core and the stores keep their layers, and
+no store imports lock-core's `client/`.
 
     scripts/check-structure.py            every crate of the workspace
     scripts/check-structure.py CRATE ...  only these folders
 
 A file depends on the file that defines what it imports: imports are resolved through re-exports, so that a flat list of
-names in `lib.rs` hides nothing. Declaring a module is no dependency, and neither is what only tests import.
+names in `lib.rs` hides nothing. Declaring a module is no dependency, and neither is what only unit tests import.
 """
 
 import collections
+import functools
 import glob
+import json
 import os
 import re
+import subprocess
 import sys
+import textwrap
 from collections.abc import Iterator
 from pathlib import Path
+
+type Module = tuple[str, ...]
 
 # What each folder of a store must not import; ARCHITECTURE.md describes the layers.
 FORBIDDEN = {
@@ -25,16 +33,33 @@ FORBIDDEN = {
     "admin": {"store"},
 }
 
-# The top-level modules of lock-core, lowest first. Each may import only earlier ones.
-CORE_LAYERS = ("types", "support", "contract", "quorum", "open", "kit", "memory", "client", "internal")
+# The modules of lock-core and of two of its folders, lowest first. Each may import only earlier ones of its list.
+CORE_LAYERS = {
+    (): ("types", "support", "contract", "quorum", "open", "kit", "memory", "client", "internal"),
+    ("support",): ("block_on", "erased", "runtime", "observe", "input", "retry"),
+    ("client",): ("engine", "locks", "jobs", "moving", "connect", "fence", "blocking", "testing"),
+}
+CORE_ROOT = "lock-core/src/lib.rs"
+
+# Every other `lock-*` folder has a store, or code that stores share.
+NOT_STORES = {"lock-core", "lock-cli", "lock-fence"}
+
+# A module with its attributes. rustfmt puts the closing brace of an inline one at the indentation of its `mod`.
+MODULE = re.compile(
+    r"""^(?P<indent>[ ]*)(?P<attributes>(?:\#\[[^\]]*\]\s*)*)(?:pub(?:\([^)]*\))?[ ])?mod[ ](?P<name>\w+)
+        (?:;|[ ]\{\}|[ ]\{\n(?P<body>.*?)^(?P=indent)\})""",
+    re.M | re.S | re.X,
+)
 
 
 def expand(tree):
-    """The paths of one `use` tree."""
+    """The paths of one `use` tree, each with the name that it gets."""
     tree = re.sub(r"\s+", " ", tree.strip())
     brace = tree.find("{")
     if brace < 0:
-        return [re.sub(r" as \w+", "", tree)]
+        path, _, alias = tree.partition(" as ")
+        path = path.removeprefix("::").removesuffix("::self")
+        return [(path, alias or path.split("::")[-1])]
     parts, depth, part = [], 0, ""
     for char in tree[brace + 1 : tree.rfind("}")]:
         depth += (char == "{") - (char == "}")
@@ -46,35 +71,72 @@ def expand(tree):
     return [path for part in parts + [part] if part.strip() for path in expand(tree[:brace] + part.strip())]
 
 
-class Crate:
-    def __init__(self, folder):
-        self.source = os.path.join(folder, "src")
-        self.files, self.text, self.items, self.exports = {}, {}, {}, collections.defaultdict(dict)
-        for directory, _, names in os.walk(self.source):
-            for name in names:
-                if name.endswith(".rs"):
-                    self.read(os.path.join(directory, name))
-        for module, text in self.text.items():
-            for tree in re.findall(r"\bpub(?:\([^)]*\))? use\s+([^;]+);", text):
-                for path in expand(tree):
-                    target = self.absolute(path, module)
-                    if target:
-                        self.exports[module][target[-1]] = target
+def imports(text: str) -> list[tuple[str, str]]:
+    """The paths of all `use` declarations, each with the name that it gets."""
+    return [entry for tree in re.findall(r"\buse\s+([\w\s:{},*]+);", text) for entry in expand(tree)]
 
-    def read(self, path):
-        parts = os.path.relpath(path, self.source)[:-3].split("/")
-        module = tuple(part for part in parts if part != "mod")
-        if module in (("lib",), ("main",)):
-            module = ()
-        if "tests" in module:
-            return
-        with open(path, encoding="utf-8") as file:
-            text = file.read()
-        text = re.split(r"^#\[cfg\(test\)\]\s*mod \w+ \{", text, flags=re.M)[0]
-        self.files[module] = path
-        self.text[module] = re.sub(r"//.*", "", text)
+
+@functools.cache
+class Target:
+    def __init__(self, root):
+        self.root = root
+        self.files, self.text, self.items, self.exports = {}, {}, {}, collections.defaultdict(dict)
+        # The module of the file that a module is written in. It differs only for an inline module.
+        self.owners = {}
+        self.read((), root, os.path.dirname(root))
+        for module, text in self.text.items():
+            for path, name in imports(text):
+                target = self.absolute(path, module)
+                if target:
+                    self.exports[module][name] = target
+
+    def read(self, module: Module, path: str, folder: str) -> None:
+        """Adds the module in this file. The files of its submodules are in `folder`."""
+        text = re.sub(r"(?<!:)//.*", "", Path(path).read_text(encoding="utf-8"))
+        text = re.sub(r"\bpub\(in [^)]*\)", "pub", text)  # the path of a visibility is no import
+        text = re.sub(r"#\[cfg\(test\)\]\s*(?:pub\S* )?use [^;]+;", "", text)
+        self.add(module, module, path, text, folder)
+
+    def add(self, module: Module, owner: Module, path: str, text: str, folder: str) -> None:
+        # A module can have one form for each platform or feature. They count as one.
+        self.files.setdefault(module, path)
+        self.owners.setdefault(module, owner)
+        self.text[module] = self.text.get(module, "") + MODULE.sub("", text)
         item = r"^(?:pub(?:\([^)]*\))? )?(?:async )?(?:const )?(?:struct|enum|trait|fn|type|const|static|macro_rules!) ?(\w+)"
         self.items[module] = set(re.findall(item, self.text[module], re.M))
+
+        for declared in MODULE.finditer(text):
+            name = declared["name"]
+            if re.search(r"cfg\((?:all\()?test\b", declared["attributes"]):
+                continue
+            child = module + (name,)
+            place = os.path.join(folder, name)
+            stated = re.search(r'\bpath = "(.*)"', declared["attributes"])
+            if stated:
+                stated = os.path.normpath(os.path.join(os.path.dirname(path) if module == owner else folder, stated[1]))
+            if not declared[0].endswith(";"):
+                self.add(child, owner, path, textwrap.dedent(declared["body"] or ""), stated or place)
+                continue
+            # A path in `cfg_attr` only sometimes replaces the usual file.
+            if "#[path" not in declared["attributes"]:
+                self.read(child, f"{place}.rs" if os.path.exists(f"{place}.rs") else f"{place}/mod.rs", place)
+            if stated:
+                self.read(child, stated, os.path.dirname(stated))
+
+    def paths(self, module: Module) -> list[str]:
+        """The paths that a module imports or writes in its code. After `use a::b`, `b::c` counts as `a::b::c`."""
+        text = self.text[module]
+        names = {name: path for path, name in imports(text)}
+        # A module's list of its own files' names is no import. A re-export from elsewhere is one.
+        found = [path for path, _ in imports(re.sub(r"\bpub(?:\([^)]*\))? use\s+self::[^;]+;", "", text))]
+        written = re.findall(r"(?<!\w::)\b\w+(?:::\w+)+", re.sub(r"\buse\s+[\w\s:{},*]+;", "", text))
+        # Calling into a module that this one declares needs no import.
+        found += [path for path in written if module + (path.split("::")[0],) not in self.files]
+        for path in list(found):
+            first, _, rest = path.partition("::")
+            if rest and names.get(first, first) != first:
+                found.append(f"{names[first]}::{rest}")
+        return found
 
     def absolute(self, path, module):
         """The path from the root of the crate; `None` for one of another crate."""
@@ -100,25 +162,22 @@ class Crate:
                 return module, rest[0] if rest else None
         return None, None
 
+    @functools.cache
     def dependencies(self):
         found = collections.defaultdict(set)
-        for module, text in self.text.items():
-            # A module's list of its own files' names is no import. A re-export from elsewhere is one.
-            imports = re.sub(r"\bpub(?:\([^)]*\))? use\s+self::[^;]+;", "", text)
-            paths = [path for tree in re.findall(r"\buse\s+([^;]+);", imports) for path in expand(tree)]
-            paths += re.findall(r"\b(?:crate|super|self)(?:::\w+)+", re.sub(r"\buse\s+[^;]+;", "", text))
-            for path in paths:
+        for module, owner in self.owners.items():
+            for path in self.paths(module):
                 target, item = self.defining(self.absolute(path, module) or ("?",))
-                if target is None or target == module or (target == () and item not in self.items[()]):
+                if self.owners[target] == owner or (target == () and item != "*" and item not in self.items[()]):
                     continue
-                found[module].add(target)
+                found[owner].add(self.owners[target])
         return found
 
     def top_level_dependencies(self) -> dict[tuple[str, ...], set[tuple[str, ...]]]:
         """The dependencies between top-level modules. Two folders can form a cycle although no files do."""
         found: dict[tuple[str, ...], set[tuple[str, ...]]] = collections.defaultdict(set)
         for module, imported in self.dependencies().items():
-            if module and not self.is_test_only(module):
+            if module:
                 found[module[:1]].update(other[:1] for other in imported if other[:1] != module[:1])
         return found
 
@@ -146,44 +205,58 @@ class Crate:
                 visit(module)
         return found
 
-    def is_test_only(self, module: tuple[str, ...]) -> bool:
-        """True if the module is declared under `#[cfg(test)]`."""
-        declaration = rf"#\[cfg\(test\)\]\s*(?:#\[.*\]\s*)*mod {module[-1]};"
-        return re.search(declaration, self.text.get(module[:-1], "")) is not None
-
     def core_layer_problems(self) -> Iterator[str]:
         """The violations of `CORE_LAYERS`."""
-        rank = {name: index for index, name in enumerate(CORE_LAYERS)}
-        for name in sorted({module[0] for module in self.files if module} - rank.keys()):
-            yield f"{self.source}: {name} has no layer; add it to CORE_LAYERS and ARCHITECTURE.md"
-        for module, imported in sorted(self.dependencies().items()):
-            if not module or module[0] not in rank or self.is_test_only(module):
-                continue
-            for other in sorted(imported):
-                if other and rank.get(other[0], -1) > rank[module[0]]:
-                    yield f"{self.source}: {'::'.join(module)} must not import {'::'.join(other)}"
+        for folder, layers in CORE_LAYERS.items():
+            depth = len(folder)
+            layer_of = {module: module[depth] for module in self.files if module[:depth] == folder and module != folder}
+            for name in sorted(set(layer_of.values()) - set(layers)):
+                yield f"{self.root}: {'::'.join(folder + (name,))} has no layer; add it to CORE_LAYERS and ARCHITECTURE.md"
+            for module, layer in sorted(layer_of.items()):
+                if layer not in layers:
+                    continue
+                higher = layers[layers.index(layer) + 1 :]
+                for other in sorted(self.dependencies()[module]):
+                    if layer_of.get(other) in higher:
+                        yield f"{self.files[module]} must not import {self.files[other]}"
+        for module in sorted(self.files):
+            if module and any(self.absolute(path, module) == ("*",) for path in self.paths(module)):
+                yield f"{self.files[module]} must not import all of {self.root}, which includes client/"
+
+    def client_imports(self) -> Iterator[str]:
+        """What a store imports from lock-core's `client/`, under whichever name the core exports it."""
+        core = Target(CORE_ROOT)
+        for module, file in sorted(self.files.items()):
+            for path in sorted({path for path in self.paths(module) if path.startswith("lock_core::")}):
+                defining, item = core.defining(tuple(path.split("::")[1:]))
+                if defining[:1] == ("client",) or (item == "*" and defining in ((), ("internal",))):
+                    yield f"{file} must not import {path}: a store uses nothing of lock-core/src/client"
 
     def problems(self):
         def shown(module):
-            return "::".join(module) or "lib"
+            return "::".join(module) or Path(self.root).stem
 
         for component, edges in self.circles(self.dependencies()) or self.circles(self.top_level_dependencies()):
             arrows = [f"{shown(a)} -> {shown(b)}" for a in sorted(component) for b in sorted(edges[a]) if b in component]
-            yield f"{self.source}: a circle: {', '.join(arrows)}"
+            yield f"{self.root}: a circle: {', '.join(arrows)}"
 
-        if os.path.normpath(self.source) == os.path.join("lock-core", "src"):
+        if self.root == CORE_ROOT:
             yield from self.core_layer_problems()
+        library = re.fullmatch(r"(lock-[\w-]+)/src/lib\.rs", self.root)
+        if not library or library[1] in NOT_STORES:
+            return
+        yield from self.client_imports()
         if ("protocol",) not in self.files:
             return
         for module, imported in sorted(self.dependencies().items()):
             for other in sorted(imported):
                 if module and other and other[0] in FORBIDDEN.get(module[0], ()):
-                    yield f"{self.source}: {shown(module)} must not import {shown(other)}"
+                    yield f"{self.root}: {shown(module)} must not import {shown(other)}"
         # An `impl` in another file would hide its imports from the checks above.
         for module, text in sorted(self.text.items()):
             for store in re.findall(r"^impl\b[^{]*?\b(\w+Store)(?:<\w+>)? \{", text, re.M):
                 if store not in self.items[module]:
-                    yield f"{self.source}: {shown(module)} has an impl of {store}, which belongs beside the type"
+                    yield f"{self.root}: {shown(module)} has an impl of {store}, which belongs beside the type"
 
 
 def undeclared_tests() -> Iterator[str]:
@@ -199,12 +272,24 @@ def undeclared_tests() -> Iterator[str]:
                 yield f"{directory}/{name} is never compiled; add it to {program}"
 
 
+def target_roots(folders: list[str]) -> list[str]:
+    """The first file of each target that Cargo knows in these crates, or in all."""
+    command = ["cargo", "metadata", "--no-deps", "--offline", "--format-version", "1"]
+    packages = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)["packages"]
+    crates = {os.path.relpath(os.path.dirname(package["manifest_path"])): package["targets"] for package in packages}
+    chosen = [os.path.normpath(folder) for folder in folders] or list(crates)
+    for folder in chosen:
+        if folder not in crates:
+            sys.exit(f"{folder} is no crate of the workspace; name a folder such as lock-core")
+    return sorted(os.path.relpath(target["src_path"]) for folder in chosen for target in crates[folder])
+
+
 def main():
     os.chdir(os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
-    folders = sys.argv[1:] or sorted(name for name in os.listdir(".") + glob.glob("tools/*") if os.path.exists(f"{name}/src/lib.rs") or os.path.exists(f"{name}/src/main.rs"))
-    problems = [problem for folder in folders for problem in Crate(folder).problems()]
+    roots = target_roots(sys.argv[1:])
+    problems = [problem for root in roots for problem in Target(root).problems()]
     problems.extend(undeclared_tests())
-    print("\n".join(problems) or f"{len(folders)} crates: no import cycles, and no import against the layers")
+    print("\n".join(problems) or f"{len(roots)} targets: no import cycles, and no import against the layers")
     sys.exit(1 if problems else 0)
 
 
