@@ -2,7 +2,7 @@
 """Runs the same scenarios on two versions, and fails if a caller is clearly worse off with the new one.
 
 Without arguments, it compares the working tree with the last release. It exits with 1 for a regression, and with 2 if
-it could not compare. See docs/internals/comparison.md.
+it could not compare. See docs/internals/testing.md.
 """
 
 import argparse

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Tortures every store on the newest server that the tests install, and prints the table of docs/internals/torture.md.
+"""Tortures every store on the newest server that the tests install, and prints the table of docs/guides/torture.md.
 
 Porcupine checks each history too. Every run keeps its history, report and server logs.
 """

@@ -1,7 +1,7 @@
 //! Benchmarks of every store beside its bare client and other lock libraries.
 //!
 //! `scripts/compare.sh` runs this and generates `docs/reference/performance.md`,
-//! which describes the method. Every client runs in worker processes, with the protocol of `benches/peers/README.md`.
+//! which describes the method. Every client runs in worker processes, with the protocol of `benches/stores/worker.rs`.
 //! No figure is asserted.
 //!
 //! To add a store, add an entry to `STORES` in `store.rs` and `idle.rs`, a function that starts it in `deployment.rs`,

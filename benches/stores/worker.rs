@@ -1,5 +1,33 @@
-//! A worker process: runs the commands of `benches/peers/README.md` with one client's locks. The Rust peers include
-//! this file too.
+//! A worker process: runs the commands below with one client's locks. The Rust peers include this file too, and the
+//! other peers follow the same protocol.
+//!
+//! A worker connects and prints `ready VERSION`. It then answers each input line with one output line, and exits at the
+//! end of input. Fields are separated by a space. Keep the command line and `cycle` compatible, so that an older build
+//! can serve as a baseline.
+//!
+//! | command | action | reply |
+//! |---|---|---|
+//! | `cycle TASKS NAMES SECONDS PREFIX` | Each task (a thread, for blocking clients) acquires and releases until the time is up, finishing its last cycle. Task *t* uses `PREFIX-n`, where *n* is *t* modulo `NAMES`. The benchmark gives each task its own name. | `cycled SECONDS CHANGES WAIT…`: elapsed time, how often a lock passed to a different task, and each wait in nanoseconds |
+//! | `contend SECONDS WORK_SECONDS NAME` | Acquires, sleeps and releases until the time is up. It finishes its last cycle, without the sleep. | `contended ASKED GRANTED…`: two Unix times in seconds per grant |
+//! | `connect COUNT ADDRESS` | Java only. Prepares `COUNT` independent clients, which all run the following `contend` commands and reply with one line each. | `connected` |
+//! | `crowd TASKS LEAD_IN_SECONDS SECONDS WORK_SECONDS LIMIT_SECONDS NAME` | Rust only. Each task acquires, sleeps and releases until the time is up. It cancels an acquire after the limit, and calls again. | `crowded SECONDS GRANTS TIMEOUTS PAUSE FEWEST MOST`: the counts after the lead-in; and since the start, the longest time without a grant, and the fewest and most grants of a task |
+//! | `hold COUNT PREFIX` | Rust only. Acquires and keeps `PREFIX-0`, `PREFIX-1` and so on. | `held` |
+//! | `release` | Rust only. Releases every lock that `hold` has kept. | `released FAILURES` |
+//!
+//! `scripts/compare.sh --features` uses these commands. `features/workloads.rs` names the features, and the peers that
+//! have each. `SIZE` is the permits of a semaphore, or the names of a set. Call *c* uses `PREFIX-n`, where *n* is *c*
+//! modulo `NAMES`, and a set appends `-0`, `-1` and so on.
+//!
+//! | command | action | reply |
+//! |---|---|---|
+//! | `take FEATURE SIZE PREFIX CALLS NAMES LIMIT_SECONDS` | Starts all calls at once, and keeps what they acquire. | `done SECONDS FAILED UNFINISHED`, when all have ended or at the limit. A worker with unfinished calls is then killed. |
+//! | `give LIMIT_SECONDS` | Releases what the last `take` has kept, all at once. | `done SECONDS FAILED UNFINISHED` |
+//! | `block FEATURE SIZE NAME` | leasehold only. Acquires and releases through the blocking API. | `done SECONDS 0 0` |
+//! | `busy FEATURE SIZE PREFIX CALLS NAMES LEAD_IN_SECONDS SECONDS WORK_SECONDS` | leasehold and Java only. Each call acquires, sleeps and releases in a loop. The worker is killed after its reply. | `counted GRANTS FAILED`: the grants after the lead-in, and all failed calls |
+//!
+//! A command that fails, or whose calls all fail, is answered with `failed REASON`. leasehold's worker counts the calls
+//! instead if all errors are temporary. After a fatal error, the worker writes the reason to standard error and exits.
+//! Its last line is shown instead of its results.
 
 use std::error::Error;
 use std::sync::atomic::{AtomicUsize, Ordering};

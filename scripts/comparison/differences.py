@@ -8,7 +8,7 @@ from .program import LAST_RELEASE, ROOT, SetupError
 LIST = "tests/comparison/differences.txt"
 FORMAT = "RELEASE SCENARIO MEASURE RELEASED_VALUE WORST_ACCEPTED_VALUE"
 HEADER = f"""\
-# Where the working tree may be worse than the last release. See docs/internals/comparison.md.
+# Where the working tree may be worse than the last release. See docs/internals/testing.md.
 # Written by: scripts/compare-releases.py --accept
 # {FORMAT}
 """

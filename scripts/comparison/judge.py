@@ -1,4 +1,4 @@
-"""Decides whether a caller is clearly worse off. docs/internals/comparison.md describes the measures."""
+"""Decides whether a caller is clearly worse off. tests/comparison/src/locks/measure.rs describes the measures."""
 
 from dataclasses import dataclass
 

@@ -1,4 +1,4 @@
-// The worker for redsync and etcd's concurrency.Mutex and Election; see benches/peers/README.md.
+// The worker for redsync and etcd's concurrency.Mutex and Election; see benches/stores/worker.rs.
 //
 // usage: lock-peers redsync|etcd-concurrency ADDRESS TTL_SECONDS
 package main

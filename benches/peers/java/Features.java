@@ -18,7 +18,7 @@ import org.redisson.api.RLock;
 import org.redisson.api.RPermitExpirableSemaphore;
 import org.redisson.api.RedissonClient;
 
-/** The commands that use a feature of Redisson or Curator; see benches/peers/README.md. */
+/** The commands that use a feature of Redisson or Curator; see benches/stores/worker.rs. */
 class Features {
     /** Acquires, and returns the release, which must run in the same thread. */
     interface Acquire {

@@ -23,7 +23,7 @@ import org.redisson.api.RLock;
 import org.redisson.api.RedissonClient;
 import org.redisson.config.Config;
 
-/** The worker for Redisson and Curator; see benches/peers/README.md. */
+/** The worker for Redisson and Curator; see benches/stores/worker.rs. */
 public class Peers {
     /** One lock of a peer, which belongs to the thread that has it. */
     interface Lock {

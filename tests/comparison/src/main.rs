@@ -1,11 +1,29 @@
 //! Runs scenarios in paused time, and prints what each kind of caller got.
 //!
 //! `scripts/compare-releases.py` builds this program against two versions and judges the difference, so it may use only
-//! the public API. See `docs/internals/comparison.md`.
+//! the public API. `docs/internals/testing.md` shows how to run it.
 //!
 //! - `comparison list` prints the names of the scenarios.
 //! - `comparison run` reads lines of `NAME SEED`, and prints a line of JSON for each.
 //! - `comparison trace` also prints each call to standard error.
+//!
+//! `locks/` and `jobs/` describe the scenarios and their measures.
+//!
+//! # Repeatability
+//!
+//! Scenarios run on one thread, in paused time, with seeded arrivals, latency and jitter. Comparing a commit with
+//! itself requires exactly equal results: `scripts/compare-releases.py HEAD HEAD`.
+//!
+//! A harmless change can still shift who wins a race. A lock scenario that looks worse is therefore run with four more
+//! seeds, and is reported only if the same measure is worse in all five. The printed values are the medians.
+//!
+//! # Limits
+//!
+//! - The scenarios must compile with both versions, so they cannot use API that is newer than the last release.
+//! - A fault that needs a rare interleaving does not show in all five seeds. The simulator searches for those.
+//! - On `TestStore`, reads take no time and are not counted.
+//! - It does not cover real servers, the command, the blocking API, fences, moves, quorums, logs or CPU time, nor two
+//!   versions on one store.
 
 mod jobs;
 mod locks;

@@ -1,4 +1,4 @@
-//! The worker for rslock; see `benches/peers/README.md`.
+//! The worker for rslock; see `benches/stores/worker.rs`.
 //!
 //! usage: lock-peers rslock ADDRESS TTL_SECONDS
 

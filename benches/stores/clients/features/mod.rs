@@ -1,4 +1,4 @@
-//! The commands of leasehold's worker that use a feature; see `benches/peers/README.md`.
+//! The commands of leasehold's worker that use a feature; see `benches/stores/worker.rs`.
 
 mod calls;
 mod server_fence;

@@ -1,4 +1,25 @@
 //! Turns the records of calls into measures for each group of callers.
+//!
+//! Each kind of caller is measured as a separate group, and so are readers and writers. The group `Next` is another
+//! process that calls straight after the load. `Later` calls after a minute, when the primitive should be free.
+//! `Holder` is the long holder of `Blocked`.
+//!
+//! | Measure | Meaning |
+//! |---|---|
+//! | `served` | Calls whose work finished |
+//! | `starved` | Workers with under a third of their group's mean number of turns |
+//! | `overtaken` | Calls that were served after a later call of the same group and handle |
+//! | `passed_waiter` | Calls to a healthy semaphore that arrived clearly after a waiter of their group, and were served before it |
+//! | `refused_with_room` | Calls that a healthy semaphore refused, although it had permits for all concurrent calls |
+//! | `wait_ms`, `overrun_ms` | The longest time until a grant or an error, and the longest time beyond a limit |
+//! | `release_ms`, `duration_ms` | The longest time from the end of the work to the return, and the longest `shutdown` |
+//! | `store_calls` | Calls to the store. They may rise in proportion to `served`. |
+//! | `busy_in_outage` | Calls that reported a busy lock although the store was down throughout |
+//! | `error_KIND`, `failed_after_work` | Errors that no outage explains, and errors after finished work |
+//! | `held_at_exit`, `held_at_end` | Leases left in the store after `shutdown`, and at the end of the scenario |
+//! | `work_cancelled`, `broke_exclusion`, `hung`, `panics` | Interrupted work, too many holders, calls that never ended, and panics in any task |
+//!
+//! The tolerances are in `scripts/comparison/judge.py`. Most counts that were zero must stay zero.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,4 +1,7 @@
 //! Scenarios in which callers compete for a lock or another primitive.
+//!
+//! A name such as `Test/Silent/ReadWrite/Wait/Contended/1` gives the store, its health, the primitive, the kind of
+//! caller, the load and the number of handles. `scenario.rs` describes each choice, and selects the combinations.
 
 mod caller;
 mod cas;

@@ -9,6 +9,10 @@
 //! - It fills the head of the list with unused leases, because the workers have too few.
 //! - Its workers have a [longer TTL](freeze_ttl), so that they still use the listed leases after the election.
 //! - No other fault happens during it, because that would end those leases before their revocation.
+//!
+//! To see the fault without leasehold, grant more than 16 leases, stop the leader with SIGSTOP for longer than their
+//! TTL, and renew them at another member meanwhile. A leader that first hears of its successor revokes nothing, so it
+//! can take several tries.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::TcpStream;
