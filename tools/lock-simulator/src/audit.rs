@@ -1,4 +1,12 @@
 //! [`Audit`]: compares one guard with its servers for as long as it is valid, and checks that its loss is reported.
+//!
+//! After every message, each valid guard's lease is on its servers, exclusively if the guard is exclusive, for at least
+//! `remaining()`, its margin and its lock delay: on a majority of a quorum, and in both stores of a move. At the grant,
+//! so is its token; on a quorum, a majority must have had it. `lost` completes when a guard becomes invalid, and a
+//! broken lease is not extended.
+//!
+//! The lease need not be on the servers once an operator has begun to break it. A quorum member that loses its data
+//! counts for one more TTL. With drift, the margin is not required.
 
 use std::fmt;
 use std::pin::pin;

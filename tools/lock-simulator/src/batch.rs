@@ -1,4 +1,7 @@
 //! [`Batch`]: the combined result of many seeds.
+//!
+//! A large batch also checks itself. It must run every workload and reach every `RarePath`, and three weaker fences
+//! must each let an anomaly through.
 
 use std::collections::{BTreeMap, BTreeSet};
 

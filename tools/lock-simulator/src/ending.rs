@@ -1,4 +1,6 @@
 //! The rules for the end of a run: nothing is held or queued, and no task is left.
+//!
+//! After faults, `lock-cas` and real stores may keep a faulty process's entries until the next grant.
 
 use std::time::Duration;
 

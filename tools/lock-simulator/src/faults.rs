@@ -1,5 +1,9 @@
 //! [`Fate`]: what happens to a call. [`SingleFault`]: the plan of a run that has exactly one fault. [`Symptom`]: what
 //! happens to all calls of a process for a while.
+//!
+//! After a single fault, the rules of handover and order apply again after one call timeout or backoff, and a step. A
+//! lease may stay until it expires on a minority of a quorum, or if a late request is granted after the lease of its
+//! retry was released. `as_holder` is not used in such a run, because it may wait for an expiry.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
 //! [`MinimumHolds`]: nobody is granted a name during a minimum hold that a release has confirmed.
+//!
+//! A hold that only a quorum shows to the next caller is not checked once a member has lost its data.
+//! `rules/quorum_limits.rs` has the other exceptions of a quorum.
 
 use std::sync::Mutex;
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! What happens to processes and servers, and what an operator does to locks.
+//!
+//! After a lone incident, the rules of handover and order apply again after a step, plus a backoff after an outage or
+//! pause, a timeout or poll after a partition, and an expiry after a crash.
 
 use std::sync::Arc;
 use std::time::Duration;

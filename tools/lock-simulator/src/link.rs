@@ -1,4 +1,6 @@
 //! [`Link`]: the network between one process and one server.
+//!
+//! While nothing happens, a process may send a server only a limited number of calls for each waiter.
 
 use std::fmt;
 use std::future::pending;

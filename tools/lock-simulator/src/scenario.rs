@@ -1,4 +1,23 @@
 //! [`Scenario`]: what a seed chooses before the run begins.
+//!
+//! | Part | Choices |
+//! |---|---|
+//! | Store | The memory store, with or without a queue or sessions; a quorum of three or five; `lock-cas`, with or without watches and a server clock; two of them during a move |
+//! | Processes | Two to five hosts, each with its own `Locks`, clock and link. Round trips take up to a twentieth of the TTL, and clocks drift within the margin. |
+//! | Settings | A TTL from 1 s to the default of 30 s. The call timeout, margin, wait limit and member timeout are set or left at their defaults. |
+//! | Lock options | `ttl`, `wait`, `lock_delay`, `hold_at_least`, `at_most`, `fixed`, `as_holder` and `detect_abandonment` |
+//! | Workloads | Locks, readers, up to 16 permits, conversions, sets, elections, the forms of `run`, `shutdown`, jobs, moves, overload, and leases that outlast a quorum's faults |
+//!
+//! It also chooses one kind of faults:
+//!
+//! | Kind | Faults |
+//! |---|---|
+//! | None | |
+//! | One | The n-th call is delayed, lost, refused, or applied without a reply. After an error, reconnecting may take an eighth of the TTL. |
+//! | A lone incident | One brief crash, close, pause, partition, outage or eviction, or the same one twice in a row |
+//! | Many, for a while | Calls and replies are lost, delayed, refused and repeated. Processes crash, close, pause and are cut off for up to two TTLs. Servers have outages, and quorum members lose their data. An operator breaks leases and evicts waiters. |
+//! | Lasting | In addition, one process or a minority of a quorum never works again. |
+//! | Staged | The workload causes its own faults. |
 
 use std::fmt;
 use std::num::NonZeroU32;

@@ -1,4 +1,15 @@
 //! [`Tenure`]: one lease from its grant to its release, and the rules for it.
+//!
+//! A release reports a lost lease, and never reports a valid one as lost. It may succeed after a break if the process
+//! had a fault, because a late request can bring the lease back. False losses are not checked in a run with data loss.
+//!
+//! A healthy process's lease starts with a quarter of the TTL or more, is kept, and is released, whatever other clients
+//! do. An earlier fault excuses no loss once its effect has been over for a TTL. The process learns of a break at its
+//! next renewal or release.
+//!
+//! In a run with one fault, no lease is lost. But an idle session may be granted with under a quarter of its TTL, and
+//! expire before the fault is repaired. If the wait has met that fault, validity at the grant is checked only if the
+//! TTL is at least twice the call timeout.
 
 use std::sync::Arc;
 use std::time::Duration;

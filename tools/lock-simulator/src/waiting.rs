@@ -1,4 +1,12 @@
 //! [`Waiting`]: one wait for a name or a set of names, and the rules for it.
+//!
+//! A wait ends no earlier than its limit. It ends within one call timeout of the limit, or of the store's last answer
+//! if that is later. A healthy process has only a few round trips per name or permit, and a paused one may be late.
+//! `lead` outlasts any outage.
+//!
+//! A healthy process's acquires fail only at their wait limit. In a run with one fault, no wait without a limit fails.
+//! After a quorum has lost data or members, a process may fail at a wait limit because it does not know a seat, until
+//! its first grant. Beside a failed minority, so may one whose member timeout is under two round trips.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

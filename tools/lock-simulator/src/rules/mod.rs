@@ -1,7 +1,24 @@
 //! The rules that compare what different processes observe.
 //!
-//! The rules about a single wait or lease are in `waiting.rs`, `tenure.rs` and `audit.rs`, and those about the end of a
-//! run in `ending.rs`.
+//! A process is *healthy* if neither it nor a server has had a recent fault. `Scenario::recovery_time` says how long a
+//! fault stays recent. A *step* is a few round trips, plus a backoff on `lock-cas` or a member's timeout on a quorum.
+//!
+//! | rule | file |
+//! |---|---|
+//! | Exclusion, tokens and fences | `safety.rs` |
+//! | Handover | `progress.rs` |
+//! | Order | `order.rs` |
+//! | An evicted wait leaves no entry | `evictions.rs` |
+//! | The lease is on the servers, and its loss is signalled | `../audit.rs` |
+//! | A lease is kept, and its release tells the truth | `../tenure.rs` |
+//! | A quorum's lease is on enough members | `../votes.rs`, `../workloads/long_holds.rs` |
+//! | Minimum holds | `../holds.rs` |
+//! | Wait limits and failed acquires | `../waiting.rs` |
+//! | Nothing is left | `../ending.rs` |
+//! | Recovery after a fault | `../faults.rs`, `../link.rs`, `../incidents.rs` |
+//! | Stopping work, re-entry, overload, shutdown, jobs and moves | Their files in `../workloads` |
+//!
+//! Each allowance of time stands beside its check, with its reason.
 
 mod evictions;
 mod gate_case;

@@ -1,4 +1,10 @@
 //! [`Arrivals`]: once the faults have stopped, no caller takes what an earlier one is waiting for.
+//!
+//! That holds within a process, and on a store with a queue also across processes.
+//!
+//! It is not checked for sets, jobs and calls for several permits, nor across processes on idle sessions or in a move.
+//! If only one store of a move has a queue, it is checked only among equal callers. On `lock-cas`, other processes may
+//! pass one that has lost every race for the queue record for 2 s.
 
 use std::time::Duration;
 

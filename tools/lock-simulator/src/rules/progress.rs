@@ -2,6 +2,12 @@
 //!
 //! Together with the rule of order, that bounds a wait by the holds of the earlier waiters. Without a queue there is no
 //! order, and a wait is bounded only because every workload is finite.
+//!
+//! *Soon* is within a step or a poll, also beside readers or other permits. A set has that time for each name.
+//!
+//! The handover is not checked while any waiter of the name, or of a set that includes it, lacks room. In a move on
+//! `lock-cas`, only a grant in both stores ends the allowance for dead entries. A wait that has met the run's one fault
+//! is checked only if the TTL is at least twice the call timeout.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

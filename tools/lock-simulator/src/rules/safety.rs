@@ -1,4 +1,9 @@
 //! [`Safety`]: exclusion, rising tokens and fencing. These rules hold at all times.
+//!
+//! No name has more valid guards than its limit, tokens rise, and a fenced counter loses no update.
+//!
+//! A lease that is broken with `BreakMode::Now` no longer counts. A break excuses a later lease of the same `as_holder`
+//! ID only if its call may still have been on its way when that acquire began.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;

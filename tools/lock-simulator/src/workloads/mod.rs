@@ -1,5 +1,11 @@
 //! What the processes do. To add a workload, write a file with a [`Workload`] and list it in [`UNSTAGED`], or in
 //! [`staged::ALL`] if it causes its own faults.
+//!
+//! The workloads `jobs`, `long_holds`, `moves`, `overload`, `shutdown` and `turns` compare exact times. They have fixed
+//! settings and no single or lasting fault, and do not run on real stores.
+//!
+//! The waits of `contenders`, `jobs`, `moves` and `records`, and those of a process that is cut off for ever, are not
+//! checked for handover or order.
 
 mod callers;
 mod contenders;

@@ -1,4 +1,7 @@
 //! A fleet moves to the second store, back, and forward again, by the procedure of the guide.
+//!
+//! No stale write passes the fence, no period runs twice, minimum holds last, an abandoned lock is reported, and the
+//! carry-over completes. After a late request, a repaired crash may be reported again.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};

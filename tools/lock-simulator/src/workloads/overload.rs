@@ -1,5 +1,7 @@
 //! Callers with limited patience arrive at up to ten times the rate at which a name can serve them. The excess is shed,
 //! but the name must keep at least half of its rate. At ten times, `lock-cas` must keep a third.
+//!
+//! No worker gets under half of the mean number of turns. The rate of `lock-cas` is checked only on the fixed seeds.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};

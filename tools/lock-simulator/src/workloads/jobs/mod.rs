@@ -2,6 +2,14 @@
 //! The name may also have a stored second schedule. Once everything has settled, one [`Ending`] follows.
 //!
 //! A monitor asks for the job's health four times per period. [`Ledger`] has the rules.
+//!
+//! No attempt starts twice, beyond the limit, during a pause or on a replaced schedule. No loop catches up a time from
+//! before its schedule existed. Its health shows what ran, and every alarm has a cause. Once the faults have stopped,
+//! every planned time runs, a blocked one is recorded as missed, and each schedule is caught up after downtime. One
+//! host's clock steps by up to 70 minutes.
+//!
+//! A run may be repeated after its success if its process was not healthy. A failed repeat by hand may raise an alarm
+//! after a success. A late write may bring back a cleared record.
 
 mod ending;
 mod fleet;

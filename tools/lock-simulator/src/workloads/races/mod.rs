@@ -1,6 +1,14 @@
 //! Two or three processes compete for one lock over [hostile links](Hostility).
 //!
 //! The faults never stop and no time is checked, so only the rules of safety apply. This workload has its own seeds.
+//!
+//! A race lasts for twelve leases or five TTLs. Its processes use the memory store, a quorum, `lock-cas`, or two stores
+//! during a move. Each seed enables a few of these: readers and conversions, sets, `fixed`, minimum holds, `as_holder`
+//! with IDs that move between processes (not on a quorum), cancelled waits, pauses, and a member's loss of its data. A
+//! sixth of the races use the memory store with a TTL at which releases pass the lock on.
+//!
+//! A race checks exclusion, the lease on the servers, the order of tokens and minimum holds. It has no breaks, so its
+//! only exceptions are those of a quorum: a hold on a minority, and data loss.
 
 mod contender;
 mod race;

@@ -1,4 +1,6 @@
 //! A holder keeps its lease through short disruptions, and its release gets through as soon as the store is back.
+//!
+//! A call for several permits may lose one that it returned with under a fifth of its TTL.
 
 use lock_core::Validity;
 use tokio::time::sleep;

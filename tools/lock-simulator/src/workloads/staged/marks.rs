@@ -1,4 +1,6 @@
 //! Holders end their work in every way. Each must be told exactly which earlier one has left its work unfinished.
+//!
+//! `any_of` may leave a needless mark on a name that it did not return.
 
 use std::panic::resume_unwind;
 

@@ -33,6 +33,8 @@
 //! - `job_admin`: Starting, cancelling, clearing, retiring and pruning agree with a model, in any order.
 //! - `job_ids`: No ID runs again after it has left the job's own text.
 //! - `job_lines`: A line that changes without a declaration neither repeats nor misses a run.
+//!
+//! About two fifths of the seeds are staged. They do not run on real stores.
 
 mod blockade;
 mod call;
