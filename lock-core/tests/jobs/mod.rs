@@ -37,6 +37,7 @@ mod overflow;
 mod periods;
 #[cfg(feature = "test-util")]
 mod races;
+mod repairs;
 #[cfg(feature = "test-util")]
 mod repeating;
 #[cfg(feature = "test-util")]

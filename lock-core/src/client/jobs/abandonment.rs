@@ -2,7 +2,9 @@
 //!
 //! A holder replaces the stored mark with its own before its work begins, and removes that before its release. A mark
 //! whose holder does not have the lock therefore shows an abandoned lock. A holder whose work fails or never begins
-//! puts the previous mark back, so that a report ends only when some work has succeeded.
+//! puts the previous mark back, or leaves its own in that place, so that a report ends only when some work has succeeded.
+//!
+//! A job whose future is dropped just before or after its work keeps its mark too, although nothing is half done.
 
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -31,7 +33,8 @@ impl<G: Guard> Lock<G> {
     ///
     /// Work that returns an error from `run` has ended too. To keep the mark then, call
     /// [`mark_abandoned`](crate::LockGuard::mark_abandoned). After [`waive_hold`](crate::LockGuard::waive_hold), which
-    /// says that the work failed, a release gives the next holder the same report as this one.
+    /// says that the work failed, a release gives the next holder the same report as this one. A [job](crate::Job)
+    /// sees the error, so a failed run that got a report always leaves one for the next.
     ///
     /// Only locks with this option write or read marks. A report can be needless or repeated, if the store applies a
     /// mark's write late.

@@ -98,6 +98,8 @@ impl<G: Guard> Run<G> {
     /// Records that the work failed, and releases the lock. Anyone who can read the store can see `reason`,
     /// which is cut to [`RunRecord::MAX_TEXT_BYTES`].
     ///
+    /// If this run was told of an [abandoned](crate::Lock::detect_abandonment) lock, the next holder is told too.
+    ///
     /// # Errors
     ///
     /// As [`succeed`](Run::succeed).
@@ -139,6 +141,12 @@ impl<G: Guard> Run<G> {
             self.record.outcome == RunOutcome::Running && self.record.attempt > 0,
             "a run ends that never started"
         );
+        // A cancellation restores the previous attempt's record, which is no failure of this run.
+        let has_failed =
+            record.as_ref().is_some_and(|record| record.is(&self.record) && record.outcome == RunOutcome::Failed);
+        if has_failed {
+            self.keep_inherited_marks();
+        }
         // Checked before the write, during which the lease may expire without harm.
         let was_held = self.check().is_ok();
         // Written before the release, so that the next holder does not take this run for an abandoned one.
@@ -152,6 +160,16 @@ impl<G: Guard> Run<G> {
             return recorded.and(released);
         }
         if ended_later { recorded } else { released }
+    }
+
+    /// Keeps the marks of the locks that a previous holder has abandoned. A failed run may not have repaired their data.
+    fn keep_inherited_marks(&self) {
+        for guard in self.guards() {
+            let lease = guard.lease();
+            if lease.marked.as_ref().is_some_and(|marked| marked.abandoned_by.get().is_some()) {
+                lease.mark_abandoned();
+            }
+        }
     }
 
     async fn replace_record(&self, record: Option<RunRecord>) -> Result<()> {
