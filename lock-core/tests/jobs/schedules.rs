@@ -369,6 +369,21 @@ fn job_adds_a_constant_to_the_size_of_its_work() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn future_of_a_run_outlives_its_job() {
+    let locks = store().locks();
+    let job = |id: &str| locks.lock("job").once_for(id);
+    let once = tokio::spawn(job("a").run_once(async |run| Ok::<_, ()>(run.period().to_owned())));
+    assert_eq!(once.await.unwrap().unwrap().into_option(), Some(Ok("a".to_owned())));
+    let tried = tokio::spawn(job("b").run_or_skip(async |run| Ok::<_, ()>(run.attempt())));
+    assert_eq!(tried.await.unwrap().unwrap().into_option(), Some(Ok(1)));
+    let selected = tokio::select! {
+        ran = job("c").run_once(async |run| Ok::<_, ()>(run.attempt())) => ran.unwrap().into_option(),
+        () = sleep(MINUTE) => None,
+    };
+    assert_eq!(selected, Some(Ok(1)));
+}
+
+#[tokio::test(start_paused = true)]
 async fn natural_forms_of_a_job_compile_and_run() {
     #[derive(serde::Deserialize)]
     struct Settings {

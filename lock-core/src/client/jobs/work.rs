@@ -5,7 +5,6 @@
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 
-use futures_util::TryFutureExt as _;
 use tokio::runtime::Handle;
 use tracing::Instrument as _;
 
@@ -29,10 +28,10 @@ pub(super) enum OnLoss {
 /// # Running work once
 impl<G: Guard> Job<G> {
     /// Runs `work` unless the period has a run, records its outcome and releases the lock. Each call makes at most
-    /// one attempt.
+    /// one attempt. The future does not borrow `self`, so it fits `tokio::spawn` and `select!`.
     ///
     /// An `Err` from `work`, a panic and a lost lease are recorded as failures. Work that cannot fail ends with
-    /// `Ok::<_, Infallible>(())`. If the lease is lost, `work` is dropped at its current await point. **That does not
+    /// `Ok::<_, !>(())`. If the lease is lost, `work` is dropped at its current await point. **That does not
     /// stop blocking work, tasks, processes or requests that it has started**; for those, use
     /// [`run_to_completion`](Job::run_to_completion).
     ///
@@ -43,14 +42,16 @@ impl<G: Guard> Job<G> {
     /// # Cancel safety
     ///
     /// If the future is dropped, the run may be recorded as started, and then shows as abandoned.
-    pub fn run_once<T, E, M>(
+    pub fn run_once<F, T, E, M>(
         &self,
-        work: impl AsyncFnOnce(&Run<G>) -> Result<T, E>,
-    ) -> impl Future<Output = Result<MaybeRan<Result<T, E>>>>
+        work: F,
+    ) -> impl Future<Output = Result<MaybeRan<Result<T, E>>>> + use<G, F, T, E, M>
     where
+        F: AsyncFnOnce(&Run<G>) -> Result<T, E>,
         T: AwaitTheWorkInsideTheClosure<M>,
     {
-        run_if_started(|| self.start().map_ok(Some), Box::new(work))
+        let job = Box::new(self.clone());
+        run_if_started(move || async move { job.start().await.map(Some) }, Box::new(work))
     }
 
     /// Like [`run_once`](Job::run_once), but runs `work` in a task that holds the lock until the work has ended,
@@ -87,18 +88,19 @@ impl<G: Guard> Job<G> {
     /// # Cancel safety
     ///
     /// As [`run_once`](Job::run_once).
-    pub fn run_or_skip<T, E, M>(
+    pub fn run_or_skip<F, T, E, M>(
         &self,
-        work: impl AsyncFnOnce(&Run<G>) -> Result<T, E>,
-    ) -> impl Future<Output = Result<MaybeRan<Result<T, E>>>>
+        work: F,
+    ) -> impl Future<Output = Result<MaybeRan<Result<T, E>>>> + use<G, F, T, E, M>
     where
+        F: AsyncFnOnce(&Run<G>) -> Result<T, E>,
         T: AwaitTheWorkInsideTheClosure<M>,
     {
-        run_if_started(|| self.try_start(), Box::new(work))
+        let job = Box::new(self.clone());
+        run_if_started(move || async move { job.try_start().await }, Box::new(work))
     }
 
-    /// Like [`run_once`](Job::run_once), but the future does not borrow `self`, so it fits `tokio::spawn` and
-    /// `select!`.
+    /// Like [`run_once`](Job::run_once), but `work` gets the run in an `Arc`, which it can pass to other tasks.
     ///
     /// # Errors
     ///
