@@ -393,7 +393,9 @@ impl<G: Guard> Job<G> {
 }
 
 async fn read_patiently(log: &RunLog, wait: Option<Duration>) -> Result<Contents> {
-    let mut retry = Retry::new(wait).outage_limit(<Locks>::DEFAULT_TTL);
+    // A store that has not connected yet was unavailable before, so it may still be learning its users.
+    let is_deferred = !log.engine.store.is_connected();
+    let mut retry = Retry::new(wait).outage_limit(<Locks>::DEFAULT_TTL).had_access(is_deferred);
     loop {
         log.engine.lifecycle.refuse_from(Phase::Closed)?;
         match log.read_contents().await {

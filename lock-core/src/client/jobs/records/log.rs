@@ -142,7 +142,7 @@ impl RunLog {
         timeout: Duration,
         mut change: impl FnMut(&mut Contents) -> T,
     ) -> Result<T> {
-        let had_access = self.engine.has_updated_runs.load(Ordering::Relaxed);
+        let had_access = self.engine.has_updated_runs.load(Ordering::Relaxed) || !self.engine.store.is_connected();
         let mut retry = Retry::for_holder(Some(timeout)).had_access(had_access);
         loop {
             let error = match self.try_update(id, lease, &mut change).await {

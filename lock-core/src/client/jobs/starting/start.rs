@@ -12,6 +12,9 @@
 //! Work begins only after its record is confirmed, and that write requires both the lock and unchanged records. So
 //! every read before it is only a shortcut, and the [`Rules`] are applied again to the text that the write replaces.
 //! No lock is kept between two attempts. The writes are in `recording`, `missed` and `not_started`.
+//!
+//! If the lease ends before that write is confirmed, the record may exist although no work began. A start on a schedule
+//! remembers the records that it tried to write, and replaces such a record instead of taking it for another host's.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -152,6 +155,8 @@ impl<'a, G: Guard> Starter<'a, G> {
             Err(error) if self.is_scheduled() && is_denial(&error) => return Err(error),
             // The acquisition reports an outage.
             Err(error) if error.is_retryable() => {}
+            // It also waits for a first connection, which a server that is starting may refuse.
+            Err(error) if is_denial(&error) && !self.log.engine.store.is_connected() => {}
             Err(error) => return Err(error),
         }
         let lifecycle = &self.log.engine.lifecycle;
