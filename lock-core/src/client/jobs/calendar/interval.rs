@@ -41,6 +41,11 @@ impl Interval {
         Interval::of_time(&start.to_zoned_datetime(TimeZone::UTC), end)
     }
 
+    /// True for the ID of an interval that is named by its start time in UTC.
+    pub(in crate::client::jobs) fn is_id_in_utc(id: &str) -> bool {
+        id.ends_with("+00:00")
+    }
+
     pub(in crate::client::jobs) fn length(&self) -> Duration {
         self.end.duration_since(self.start).unwrap_or_default()
     }

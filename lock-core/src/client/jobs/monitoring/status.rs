@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
-use crate::client::jobs::calendar::Schedule;
+use crate::client::jobs::calendar::{Interval, Schedule};
 use crate::client::jobs::records::record::{RunOutcome, RunRecord};
 use crate::client::jobs::schedules::term::Term;
 
@@ -68,8 +68,10 @@ pub struct DueRun {
 pub struct Origin {
     /// The schedule, in the zone that it had then.
     pub schedule: Schedule,
-    /// False for a job per period.
-    pub has_planned_times: bool,
+    /// True for a job per period, which has no planned times.
+    pub is_per_period: bool,
+    /// True if the run's ID is a time in UTC, whatever the zone of `schedule`.
+    pub has_id_in_utc: bool,
     /// How late a run may start, if the job has its own limit.
     pub grace: Option<Duration>,
     /// True if no further runs are due on this schedule in this zone.
@@ -84,9 +86,11 @@ impl Origin {
         let term = due.term.as_ref()?;
         let recorded = due.run.as_ref().and_then(Schedule::of_run);
         let was_started_after_change = due.run.as_ref().is_some_and(|run| run.started_ms >= term.until_ms);
+        let schedule = recorded.or_else(|| term.schedule())?;
         Some(Origin {
-            schedule: recorded.or_else(|| term.schedule())?,
-            has_planned_times: term.has_planned_times,
+            is_per_period: schedule.is_period() && !term.has_planned_times,
+            has_id_in_utc: Interval::is_id_in_utc(&due.period),
+            schedule,
             grace: term.grace_ms.map(Duration::from_millis),
             has_ended: term.has_ended(),
             is_dismissible: due.is_superseded && !was_started_after_change,
