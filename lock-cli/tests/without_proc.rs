@@ -15,7 +15,7 @@ fn run(script: &str) -> String {
     let output = Command::new("timeout")
         .args(["--signal=KILL", "120", "unshare", "--mount", "--pid", "--kill-child", "sh", "-c"])
         .args([&format!("{SETUP}\n{script}"), env!("CARGO_BIN_EXE_leasehold")])
-        .env("LEASEHOLD_STORE", "sqlite:locks.db")
+        .env("LEASEHOLD_STORE", format!("sqlite:{}/locks.db", directory.path().display()))
         .env("TMPDIR", directory.path())
         .current_dir(directory.path())
         .output()
@@ -46,6 +46,35 @@ fn member_ignoring_sigterm_is_killed_after_a_loss() {
         kill -0 "$(cat member)" || echo "member is gone"
     "#);
     assert_eq!(output, "lost\nmember is gone\n");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn steps_of_a_failed_command_end_before_the_release() {
+    let output = run(r#"
+        step='trap "echo TERM" TERM; echo $$ >step; while :; do sleep 0.02; done'
+        for end in 'exit 3' 'kill -KILL $$'; do
+            rm -f step
+            "$LEASEHOLD" run --grace 3s --on-abandoned warn job -- \
+                sh -c 'sh -c "$0" & until [ -s step ]; do sleep 0.02; done; '"$end" "$step"
+            echo "released $?"
+            kill -0 "$(cat step)" || echo "step is gone"
+            "$LEASEHOLD" clear --abandoned job >&2 && echo marked
+        done
+    "#);
+    assert_eq!(output, "TERM\nreleased 3\nstep is gone\nmarked\nTERM\nreleased 137\nstep is gone\nmarked\n");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn server_outlives_a_success_and_in_its_own_group_a_failure() {
+    let output = run(r#"
+        "$LEASEHOLD" run --grace 1s job -- sh -c 'sleep 600 & echo $! >first'
+        "$LEASEHOLD" run --grace 1s job -- bash -c 'set -m; sleep 600 & echo $! >second; exit 3'
+        echo "released $?"
+        kill "$(cat first)" && kill "$(cat second)" && echo "both ran"
+    "#);
+    assert_eq!(output, "released 3\nboth ran\n");
 }
 
 #[test]

@@ -1,4 +1,9 @@
 //! Passes a command's deadline to nested runs. [`DeadlineFile`] writes it, and [`OuterDeadline`] reads it.
+//!
+//! A nested run thus stops in time even if both processes of the enclosing run are killed. It kills its command before
+//! the enclosing run would kill both, which leaves it time to release its lock. That margin is at most 500 ms, and halves
+//! at each further level, so that deep nesting does not use up the outer lease. An inner lock that is not released within
+//! it expires after its TTL.
 
 use std::cell::Cell;
 use std::ffi::{OsStr, OsString};

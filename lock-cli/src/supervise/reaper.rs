@@ -1,7 +1,6 @@
 //! [`Reaper`]: reaps the children that nothing else waits for.
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -34,7 +33,7 @@ impl Reaper {
     /// # Cancel safety
     ///
     /// Nothing is lost when the future is dropped.
-    pub(super) async fn run(&mut self) -> Infallible {
+    pub(super) async fn run(&mut self) -> ! {
         loop {
             self.reap(&[]);
             tokio::select! {

@@ -58,24 +58,24 @@ async fn serve(
     loop {
         // Read messages first, because the deadlines are stale after this process was paused.
         tokio::select! {
-                    biased;
-                    frame = link.next() => match frame.map(Instruction::from_frame) {
-                        Some(Ok(Instruction::Extend(deadline))) => watch.extend(deadline),
-                        Some(Ok(Instruction::Signal(signal))) => watch.forward(signal, &link),
-                        Some(Ok(Instruction::Stop)) => watch.stop_now(&link),
-                        Some(Ok(Instruction::Start(_))) | Some(Err(_)) => {}
-                        Some(Ok(Instruction::Exit)) => return Ok(ExitCode::SUCCESS),
-        // The socket is closed, so the supervisor has died.
-                        None if watch.has_reported => return Ok(ExitCode::SUCCESS),
-                        None => {
-                            watch.stop_now(&link);
-                            return watch.run_alone(&link, children).await;
-                        }
-                    },
-                    _ = children.recv() => watch.poll(&link),
-                    () = watch.due() => watch.on_due(&link),
-                    () = tokio::time::sleep(watch.poll_interval()) => watch.poll(&link),
+            biased;
+            frame = link.next() => match frame.map(Instruction::from_frame) {
+                Some(Ok(Instruction::Extend(deadline))) => watch.extend(deadline),
+                Some(Ok(Instruction::Signal(signal))) => watch.forward(signal, &link),
+                Some(Ok(Instruction::Stop)) => watch.stop_now(&link),
+                Some(Ok(Instruction::Start(_))) | Some(Err(_)) => {}
+                Some(Ok(Instruction::Exit)) => return Ok(ExitCode::SUCCESS),
+                // The socket is closed, so the supervisor has died.
+                None if watch.has_reported => return Ok(ExitCode::SUCCESS),
+                None => {
+                    watch.stop_now(&link);
+                    return watch.run_alone(&link, children).await;
                 }
+            },
+            _ = children.recv() => watch.poll(&link),
+            () = watch.due() => watch.on_due(&link),
+            () = tokio::time::sleep(watch.poll_interval()) => watch.poll(&link),
+        }
     }
 }
 

@@ -55,7 +55,12 @@ fn command_that_crashes_or_is_stopped_counts_as_abandoned() {
         (&["--on-failure", "free", "--hold-at-least", "1h", "ledger"], "ulimit -c 0; kill -SEGV $$", 139, true),
         (&["--once-for", "monday", "--also", "ledger", "job"], "kill -KILL $$", 137, true),
         (&["--at-most", "6s", "ledger"], UNTIL_GO, 76, true),
-        (&["ledger"], "kill -TERM $$", 143, false),
+        (&["ledger"], "kill -TERM $$", 143, true),
+        // This is how Java ends if the signal goes to it alone.
+        (&["ledger"], "trap 'exit 143' TERM; kill -TERM $$", 143, true),
+        (&["--grace", "1s", "ledger"], "sleep 600 & exit 3", 3, true),
+        (&["--grace", "1s", "--once-for", "tuesday", "ledger"], "sleep 600 & exit 3", 3, true),
+        (&["--ttl", "5m", "--grace", "1m", "ledger"], "sleep 0.2 & exit 3", 3, false),
         (&["ledger"], "exit 3", 3, false),
     ] {
         let ended = sandbox.run(&[&["--on-abandoned", "fail"], options].concat(), script).end();
@@ -63,6 +68,53 @@ fn command_that_crashes_or_is_stopped_counts_as_abandoned() {
         let next = sandbox.run(&["--try", "--on-abandoned", "warn", "ledger"], REPORT).end();
         assert_eq!((next.code, next.out != "nobody\n"), (Some(0), is_abandoned), "{options:?} {script}: {next:?}");
     }
+}
+
+fn is_marked(sandbox: &Sandbox, name: &str) -> bool {
+    let next = sandbox.run(&["--on-abandoned", "fail", name], "true").end();
+    assert!(matches!(next.code, Some(0 | 65)), "{next:?}");
+    next.code == Some(65)
+}
+
+#[test]
+fn stop_signal_leaves_a_mark_unless_the_command_exits_with_zero() {
+    let kinds = [&[][..], &["--once-for", "monday"], &["--schedule", "1s", "--repeat"]];
+    for options in kinds {
+        for (trap, code) in [("-", 143), ("'exit 143'", 143), ("'exit 1'", 1), ("'exit 0'", 0)] {
+            let sandbox = Sandbox::new();
+            let args = [options, &["--on-abandoned", "warn", "ledger"]].concat();
+            let running = sandbox.run(&args, &format!("trap {trap} TERM; echo > started; {UNTIL_GO}"));
+            sandbox.line("started");
+            running.signal(Signal::TERM);
+            assert_eq!(running.end().code, Some(code), "{options:?} {trap}");
+            assert_eq!(is_marked(&sandbox, "ledger"), code != 0, "{options:?} {trap}");
+        }
+    }
+}
+
+#[test]
+fn failed_repair_keeps_the_mark_of_the_crashed_name_only() {
+    for options in [&[][..], &["--once-for", "monday"], &["--hold-at-least", "1h", "--on-failure", "free"]] {
+        let sandbox = Sandbox::new();
+        let run = |options: &[&str], script: &str| {
+            sandbox.run(&[options, &["--on-abandoned", "warn", "ledger"]].concat(), script).end().code
+        };
+        assert_eq!(run(&[], "kill -KILL $$"), Some(137));
+        assert_eq!(run(&[options, &["--also", "index"]].concat(), "exit 1"), Some(1));
+        assert!(is_marked(&sandbox, "ledger"), "{options:?}: the crash is forgotten");
+        assert!(!is_marked(&sandbox, "index"), "{options:?}: another name is marked");
+        assert_eq!(run(&[], "true"), Some(0));
+        assert!(!is_marked(&sandbox, "ledger"), "{options:?}: a successful repair left the mark");
+    }
+}
+
+#[test]
+fn failed_repair_keeps_its_minimum_hold() {
+    let sandbox = Sandbox::new();
+    sandbox.run(&["--on-abandoned", "warn", "ledger"], "kill -KILL $$").end();
+    let repair = sandbox.run(&["--on-abandoned", "warn", "--hold-at-least", "1h", "ledger"], "exit 1").end();
+    assert!(repair.code == Some(1) && repair.err.contains("abandoned by"), "{repair:?}");
+    assert_eq!(sandbox.run(&["--try", "ledger"], "true").end().code, Some(75));
 }
 
 #[test]

@@ -41,6 +41,19 @@ fn step_is_no_daemon_because_leasehold_runs_under_nohup() {
 }
 
 #[test]
+fn step_is_no_daemon_because_its_script_ignores_hangups() {
+    let script = failing_after(&format!("{ENDLESS_JOB} step"));
+    for start in ["trap '' HUP; . ./script", "exec nohup sh script"] {
+        let sandbox = Sandbox::new();
+        std::fs::write(sandbox.path("script"), &script).unwrap();
+        let running = run(&sandbox, "--default-signal=HUP", start);
+        let step = Job::in_file(&sandbox, "step");
+        assert_eq!(running.end().code, Some(3));
+        assert!(!step.is_running(), "{start}: the step outlived the lock");
+    }
+}
+
+#[test]
 fn command_of_a_nested_run_gets_one_sigterm_and_ends_under_the_outer_lock() {
     let sandbox = Sandbox::new();
     let nested = "\"$LEASEHOLD\" run --ttl 1h --grace 10m inner sh stubborn";
