@@ -24,9 +24,10 @@ struct Page<'a> {
 }
 
 impl<'a> Page<'a> {
-    fn new(sandbox: &'a Sandbox, text: &'static str) -> Page<'a> {
+    fn new(sandbox: &'a Sandbox, texts: [&'static str; 2]) -> Page<'a> {
         let mut examples = VecDeque::new();
-        for block in text.split("```").skip(1).step_by(2).filter(|block| !block.starts_with("rust")) {
+        let blocks = texts.into_iter().flat_map(|text| text.split("```").skip(1).step_by(2));
+        for block in blocks.filter(|block| !block.starts_with("rust")) {
             // These need a shell, so they have their own tests.
             if block.starts_with(FILE_LOOP_START) || block.starts_with(BACKFILL_START) {
                 continue;
@@ -82,12 +83,20 @@ fn words(text: &str) -> Vec<String> {
     words
 }
 
+/// The reference in three parts. The middle one continues with the guide's job.
+fn reference_parts() -> [&'static str; 3] {
+    let (before, rest) = REFERENCE.split_once("### Changing the time zone").unwrap();
+    let (procedures, after) = rest.split_once("## Periods and IDs").unwrap();
+    [before, procedures, after]
+}
+
 #[test]
 fn guide_to_scheduled_jobs_works_as_written() {
     let sandbox = Sandbox::new();
     std::fs::write(sandbox.path("build-report"), "echo $LEASEHOLD_PERIOD >> log").unwrap();
     std::fs::write(sandbox.path("backup"), "echo backup $1 >> backups").unwrap();
-    let mut page = Page::new(&sandbox, GUIDE);
+    let [_, procedures, _] = reference_parts();
+    let mut page = Page::new(&sandbox, [GUIDE, procedures]);
 
     // Cron, a loop, and retries.
     page.run_next("03-26T03:00", 0);
@@ -134,7 +143,8 @@ fn guide_to_scheduled_jobs_works_as_written() {
 #[test]
 fn reference_for_schedules_shows_real_output() {
     let sandbox = Sandbox::new();
-    let mut page = Page::new(&sandbox, REFERENCE);
+    let [before, _, after] = reference_parts();
+    let mut page = Page::new(&sandbox, [before, after]);
     assert!(!page.examples.is_empty());
     // The page corrects an existing job with these times.
     let declare = ["jobs", "declare", "report", "--schedule", "0 0 9 * * 2-6"];

@@ -1,4 +1,10 @@
 //! [`DueRuns`]: gives each planned time of a schedule's history a state, whether or not a host wrote a record for it.
+//!
+//! A walk goes back through the planned times of each term. It stops after 64, or where records were dropped, but only
+//! behind a success or a problem. Otherwise an unknown time counts as missed, as does one whose pause is forgotten.
+//!
+//! Behind that point, a search finds the latest miss. It jumps over dropped ranges, pauses and allowed skips, so its cost
+//! does not depend on the job's age. The search ends where pauses may have been forgotten.
 
 use std::cmp::Reverse;
 use std::time::{Duration, SystemTime};

@@ -1,4 +1,15 @@
 //! [`RunId`]: which period a start belongs to, and which records are of the same period.
+//!
+//! An ID is the date if the period consists of whole days, and otherwise its start time. Periods of an hour or less are
+//! named in UTC unless the job sets a zone. Stored records have these IDs, so neither rule can change.
+//!
+//! A record belongs to a start's period in these cases:
+//!
+//! 1. One of them comes from `once_for`, and the IDs are equal.
+//! 2. The intervals are equal, unless two different schedules in one zone merely share this interval, as "daily" and "on
+//!    weekdays" do. Schedules are compared by the times and dates that they plan, not by their text.
+//! 3. The schedules are equal, their zones differ, and the periods have the same date or overlap and begin at the same
+//!    time of day. Periods of an hour or less are excluded, because a repeated hour contains the same time of day twice.
 
 use std::time::Duration;
 

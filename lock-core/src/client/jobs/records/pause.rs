@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::span::Span;
 use crate::types::Holder;
 
-/// The number of pauses that are remembered for each job.
+/// The number of pauses that are remembered for each job. If a job is paused and resumed more often between two planned
+/// times, a late start or a catch-up can run the time that a forgotten pause covered.
 const KEPT: usize = 16;
 
 /// One pause. It is kept after its end, because it explains why planned times have no record.

@@ -236,11 +236,7 @@ pub(in crate::client::jobs) fn shorten(reason: &str) -> String {
 
 /// The whole characters in the first `max_bytes` of `text`.
 pub(super) fn cut(text: &str, max_bytes: usize) -> &str {
-    let mut end = text.len().min(max_bytes);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    &text[..end]
+    &text[..text.floor_char_boundary(max_bytes)]
 }
 
 pub(in crate::client::jobs) fn unix_millis(time: SystemTime) -> u64 {

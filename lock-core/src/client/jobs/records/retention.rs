@@ -2,6 +2,22 @@
 //!
 //! A run that loses its record must not start again. So its ID goes into [`EarlierIds`], or its period into the dropped
 //! times of its schedule.
+//!
+//! A text that is too large first loses ordinary records, then old failures, and then the runs that decide a schedule's
+//! health. After them go the gaps in the dropped times, and each schedule's last runs. No digest is dropped.
+//!
+//! # What monitors can miss
+//!
+//! - A fifth old failure is no longer reported, even after the newer four are repaired.
+//! - An abandoned run has no end time, so monitors date it by the name's next recorded start. Among the older records,
+//!   only the next start of the same schedule is kept. If a weekly job shares its name with frequent IDs, its crash can
+//!   therefore look days more recent than it was.
+//! - Older misses are found in the gaps between the dropped ranges. A miss can go unseen only if its gap was merged,
+//!   which takes 15 longer gaps without a pause and a later one, or if about 32 pauses have followed it.
+//! - If over 64 periods are backfilled and the latest run is then cleared, the run before it shows as missed until the
+//!   cleared one has run again.
+//!
+//! If 64 consecutive runs come from a clock that is far behind, the schedule forgets the ranges after that clock's time.
 
 use super::earlier_ids::EarlierIds;
 use super::pause::Pauses;

@@ -4,6 +4,9 @@
 //! joins these terms with the records. `changes` has the edits of the stored text, and `declare` their public methods.
 //!
 //! Start with [`history`], which defines these words and follows one job through two changes.
+//!
+//! `tests/jobs/model.rs` has these rules as a reference model. The full tier compares the product with it on every
+//! sequence of four operator actions, and CI on a sample.
 
 pub(super) mod advice;
 pub(super) mod changes;
