@@ -9,6 +9,7 @@ use leasehold::locking::FencedLeader;
 use leasehold::postgres::{FENCE_SQL, enter_fence};
 use leasehold::{FencedGuard, FencedLocks, Locks};
 use sqlx::PgPool;
+use sqlx::postgres::PgConnectOptions;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines, Stdin};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
@@ -30,7 +31,9 @@ struct Replica {
 
 #[tokio::main]
 pub(super) async fn run(name: &str) -> Result {
-    let pool = PgPool::connect(&env::var("DATABASE_URL")?).await?;
+    // A replica that is paused in a fenced transaction keeps the next holder waiting, until the server ends it.
+    let database: PgConnectOptions = env::var("DATABASE_URL")?.parse()?;
+    let pool = PgPool::connect_with(database.options([("idle_in_transaction_session_timeout", "60s")])).await?;
     sqlx::raw_sql(FENCE_SQL).execute(&pool).await?; // all replicas may do this at once
     let ledger = leasehold::connect(env::var("LEDGER_LOCKS")?).ttl(TTL).wait(20 * TTL).for_correctness().await?;
     // An outage of Redis delays the receipts, but must not keep the service from starting.

@@ -119,6 +119,10 @@ begin
         set is_first_current = locate(concat('+', first_realm, '+'), concat('+', current_realms, '+')) > 0;
         set is_second_current = (locate(concat('+', second_realm, '+'), concat('+', current_realms, '+')) > 0) is true;
         if not is_first_current and not is_second_current then
+            if sequencer_name is not null then
+                signal sqlstate 'LATE0' set message_text =
+                    'the fence refuses this token: it is of another realm; if the store was replaced or restored, call adopt_fence_realm';
+            end if;
             signal sqlstate 'LATE0' set message_text =
                 'the fence refuses this token: it is of another realm; in a move, pass the sequencer; otherwise call adopt_fence_realm';
         elseif not is_second_current then

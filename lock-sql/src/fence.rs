@@ -1,14 +1,23 @@
-//! What the `enter_fence` functions of both databases share: the routine's name, and the meaning of its errors.
+//! What the `enter_fence` functions of both databases share: the routine's name, the wait for it, and the meaning of
+//! its errors.
+
+pub(crate) mod holder;
+
+use std::time::Duration;
 
 use lock_core::kit::note_fence_result;
-use lock_core::{Error, ErrorKind, Result, Sequencer};
+use lock_core::{Error, ErrorKind, Result, Sequencer, runtime};
 
+use crate::client::task::BoxFuture;
 use crate::error::message;
 
 /// The SQLSTATE with which every version of the routine refuses a token.
 const REFUSED: &str = "LATE0";
 /// The SQLSTATE with which an outdated routine rejects the form of a sequencer.
 const INVALID_ARGUMENT: &str = "22023";
+
+/// A call that takes this long is logged. The routine does little itself, so it is then waiting for the mark's row.
+const LONG_WAIT: Duration = Duration::from_secs(5);
 
 /// A failure of the routine that each database reports with its own codes.
 #[derive(Clone, Copy, Debug)]
@@ -35,17 +44,23 @@ pub fn fence_routine(schema: &str, quote: &str) -> Result<String> {
     Ok(format!("{quote}{escaped}{quote}.enter_fence"))
 }
 
-/// Converts the result of the routine, and counts a refusal. `classify` gets the errors that `recognize` does not know.
+/// Awaits the `call` of the routine, converts its result, and counts a refusal. `classify` gets the errors that
+/// `recognize` does not know.
 ///
 /// # Errors
 ///
 /// If the routine has failed.
-pub fn fence_result(
+///
+/// # Cancel safety
+///
+/// As `call`.
+pub async fn await_fence(
     holder: &Sequencer,
-    called: sqlx::Result<()>,
+    call: BoxFuture<'_, sqlx::Result<()>>,
     recognize: fn(&sqlx::Error) -> Option<FenceFailure>,
     classify: fn(sqlx::Error) -> Error,
 ) -> Result<()> {
+    let called = log_long_wait(holder, call).await;
     let result = called.map_err(|error| match diagnose(&error, recognize(&error)) {
         Some((kind, remedy)) => {
             let text = format!("cannot enter the fence of \"{}\": {}{remedy}", holder.name(), message(&error));
@@ -55,6 +70,25 @@ pub fn fence_result(
     });
     note_fence_result(holder.name(), &result);
     result
+}
+
+/// Logs while the wait lasts, because behind a paused holder it may never end.
+async fn log_long_wait(holder: &Sequencer, mut call: BoxFuture<'_, sqlx::Result<()>>) -> sqlx::Result<()> {
+    // The caller's runtime may have no timers, and a missing log line is no reason to fail its transaction.
+    let Ok(timers) = runtime::background() else { return call.await };
+    let limited = {
+        let _inside = timers.enter();
+        tokio::time::timeout(LONG_WAIT, &mut call)
+    };
+    if let Ok(called) = limited.await {
+        return called;
+    }
+    tracing::warn!(
+        name = %holder.name(),
+        "enter_fence has waited {LONG_WAIT:?}, probably for the open transaction of an earlier holder; if that holder \
+         is paused, end its database session, and set the server's timeout for idle transactions"
+    );
+    call.await
 }
 
 /// The kind of a known error, and the remedy to append to the server's message.

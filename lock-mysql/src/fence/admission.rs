@@ -2,10 +2,16 @@
 
 use lock_core::kit::note_fence_result;
 use lock_core::{Error, Result, Sequencer};
+use lock_sql::FenceHolder;
 use sqlx::{AssertSqlSafe, MySql, Row as _, Transaction};
 
 use crate::error;
 use crate::fence::{FenceCondition, Writers};
+
+// The numbers by which `FenceCondition::locate` names the checks.
+const EXCLUSIVE_CHECK: usize = 0;
+const READ_CHECK: usize = 1;
+const PERMIT_CHECK: usize = 2;
 
 impl FenceCondition {
     /// Checks inside your transaction that this holder is not stale. Call it first: no conflicting lease is
@@ -36,8 +42,8 @@ impl FenceCondition {
     /// # Cancel safety
     ///
     /// The transaction may or may not be fenced. Roll it back, or call this again.
-    pub async fn admit(&self, transaction: &mut Transaction<'_, MySql>, holder: impl Into<Sequencer>) -> Result<()> {
-        let holder = holder.into();
+    pub async fn admit(&self, transaction: &mut Transaction<'_, MySql>, holder: impl FenceHolder) -> Result<()> {
+        let holder: Sequencer = holder.into();
         let admitted = self.lock_lease(transaction, &holder).await;
         note_fence_result(holder.name(), &admitted);
         admitted
@@ -58,11 +64,14 @@ impl FenceCondition {
         let checks = [self.check(), self.check_read(), self.check_permit()];
         let located = query(&self.locate, checks.len()).fetch_optional(&mut **transaction).await.map_err(failure)?;
         let located = located.and_then(|row| row.try_get_unchecked::<i64, _>(0).ok());
-        // The token of a one-permit semaphore is exclusive.
-        let lock = usize::from(holder.token().is_shared());
-        let possible = [lock, 2].into_iter().filter(|index| located.is_none_or(|located| located == *index as i64));
-        for index in possible {
-            if query(checks[index], 1).fetch_optional(&mut **transaction).await.map_err(failure)?.is_some() {
+        let lock_check = if holder.token().is_shared() { READ_CHECK } else { EXCLUSIVE_CHECK };
+        // Any token can be a permit's, because that of a one-permit semaphore is exclusive.
+        for index in [lock_check, PERMIT_CHECK] {
+            if located.is_some_and(|located| located != index as i64) {
+                continue;
+            }
+            let found = query(checks[index], 1).fetch_optional(&mut **transaction).await.map_err(failure)?;
+            if found.is_some() {
                 return Ok(());
             }
         }

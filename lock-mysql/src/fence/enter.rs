@@ -1,7 +1,7 @@
 //! [`enter_fence`]: calls the routine of `fence.sql` in a `sqlx` transaction.
 
 use lock_core::{Result, Sequencer};
-use lock_sql::{FenceFailure, fence_result, fence_routine};
+use lock_sql::{FenceFailure, FenceHolder, await_fence, fence_routine};
 use sqlx::{AssertSqlSafe, MySql, Transaction};
 
 use crate::error;
@@ -11,6 +11,8 @@ use crate::error;
 /// [`FENCE_SQL`](crate::FENCE_SQL), and the `sqlx-pool` feature.
 ///
 /// `holder` is a guard with a fencing token, or a [`Sequencer`] that another program sent.
+///
+/// If the call has waited five seconds for an earlier holder's transaction, it logs a warning and keeps waiting.
 ///
 /// An implicit commit ends the protection, so use `delete from` instead of `truncate`, and no DDL or `lock tables`.
 ///
@@ -38,7 +40,7 @@ use crate::error;
 /// # Cancel safety
 ///
 /// The transaction may or may not be fenced. Roll it back, or call this again.
-pub async fn enter_fence(transaction: &mut Transaction<'_, MySql>, holder: impl Into<Sequencer>) -> Result<()> {
+pub async fn enter_fence(transaction: &mut Transaction<'_, MySql>, holder: impl FenceHolder) -> Result<()> {
     enter("enter_fence", transaction, holder.into()).await
 }
 
@@ -54,16 +56,17 @@ pub async fn enter_fence(transaction: &mut Transaction<'_, MySql>, holder: impl 
 pub async fn enter_fence_in(
     database: &str,
     transaction: &mut Transaction<'_, MySql>,
-    holder: impl Into<Sequencer>,
+    holder: impl FenceHolder,
 ) -> Result<()> {
     enter(&fence_routine(database, "`")?, transaction, holder.into()).await
 }
 
 async fn enter(routine: &str, transaction: &mut Transaction<'_, MySql>, holder: Sequencer) -> Result<()> {
     let call = sqlx::query(AssertSqlSafe(format!("call {routine}(?, ?)")));
-    let called = call.bind(holder.name().as_str()).bind(holder.to_string()).execute(&mut **transaction).await;
+    let call = call.bind(holder.name().as_str()).bind(holder.to_string());
+    let call = Box::pin(async move { call.execute(&mut **transaction).await.map(drop) });
     let classify = |failed| error::classify("mysql", "entering a fence", &failed);
-    fence_result(&holder, called.map(drop), recognize, classify)
+    await_fence(&holder, call, recognize, classify).await
 }
 
 fn recognize(failed: &sqlx::Error) -> Option<FenceFailure> {

@@ -189,6 +189,7 @@ mod from_rust {
             let error = enter_in(&fence, &fence.database, token).await.unwrap_err();
             let text = error.to_string();
             assert!(error.kind() == ErrorKind::Fenced && text.contains(cause) && !text.contains(other), "{error:?}");
+            assert!(!text.contains("pass the sequencer"), "{text}");
         }
         let missing = enter_in(&fence, "no`such", "x.8.a").await.unwrap_err();
         assert!(missing.kind() == ErrorKind::InvalidConfig && missing.to_string().contains("fence.sql"), "{missing:?}");

@@ -2,6 +2,7 @@
 
 use lock_core::kit::note_fence_result;
 use lock_core::{Result, Sequencer};
+use lock_sql::FenceHolder;
 use sqlx::{AssertSqlSafe, Postgres, Transaction};
 
 use crate::error;
@@ -34,8 +35,8 @@ impl FenceCondition {
     /// # Cancel safety
     ///
     /// The transaction may or may not be fenced. Roll it back, or call this again.
-    pub async fn admit(&self, transaction: &mut Transaction<'_, Postgres>, holder: impl Into<Sequencer>) -> Result<()> {
-        let holder = holder.into();
+    pub async fn admit(&self, transaction: &mut Transaction<'_, Postgres>, holder: impl FenceHolder) -> Result<()> {
+        let holder: Sequencer = holder.into();
         let admitted = self.lock_lease(transaction, &holder).await;
         note_fence_result(holder.name(), &admitted);
         admitted

@@ -1,16 +1,21 @@
 //! [`enter_fence`]: calls the routine of `fence.sql` in a `sqlx` transaction.
 
 use lock_core::{Result, Sequencer};
-use lock_sql::{FenceFailure, fence_result, fence_routine};
+use lock_sql::{FenceFailure, FenceHolder, await_fence, fence_routine};
 use sqlx::{AssertSqlSafe, Postgres, Transaction};
 
 use crate::error;
+use crate::fence::SET_KEEPALIVES;
 
 /// Fences your transaction with a lock from any store. Call it first: it fails if a later holder has entered, and
 /// otherwise keeps the next one waiting until the transaction ends. It needs the routine of
 /// [`FENCE_SQL`](crate::FENCE_SQL), and the `sqlx-pool` feature.
 ///
 /// `holder` is a guard with a fencing token, or a [`Sequencer`] that another program sent.
+///
+/// If the call has waited five seconds for an earlier holder's transaction, it logs a warning and keeps waiting.
+/// It sets TCP keepalives for the transaction, so the server ends that about 30 seconds after this host has died. To
+/// end the transaction of a holder that is only paused, set `idle_in_transaction_session_timeout`.
 ///
 /// ```no_run
 /// # mod leasehold { pub use {lock_core::*, lock_postgres as postgres}; }
@@ -36,7 +41,7 @@ use crate::error;
 /// # Cancel safety
 ///
 /// The transaction may or may not be fenced. Roll it back, or call this again.
-pub async fn enter_fence(transaction: &mut Transaction<'_, Postgres>, holder: impl Into<Sequencer>) -> Result<()> {
+pub async fn enter_fence(transaction: &mut Transaction<'_, Postgres>, holder: impl FenceHolder) -> Result<()> {
     enter("enter_fence", transaction, holder.into()).await
 }
 
@@ -52,16 +57,18 @@ pub async fn enter_fence(transaction: &mut Transaction<'_, Postgres>, holder: im
 pub async fn enter_fence_in(
     schema: &str,
     transaction: &mut Transaction<'_, Postgres>,
-    holder: impl Into<Sequencer>,
+    holder: impl FenceHolder,
 ) -> Result<()> {
     enter(&fence_routine(schema, "\"")?, transaction, holder.into()).await
 }
 
 async fn enter(routine: &str, transaction: &mut Transaction<'_, Postgres>, holder: Sequencer) -> Result<()> {
-    let call = sqlx::query(AssertSqlSafe(format!("select {routine}($1, $2)")));
-    let called = call.bind(holder.name().as_str()).bind(holder.to_string()).execute(&mut **transaction).await;
+    // The installed routine may be an older one that sets no keepalives. The server evaluates the columns in order.
+    let call = sqlx::query(AssertSqlSafe(format!("select {SET_KEEPALIVES}, {routine}($1, $2)")));
+    let call = call.bind(holder.name().as_str()).bind(holder.to_string());
+    let call = Box::pin(async move { call.execute(&mut **transaction).await.map(drop) });
     let classify = |failed| error::classify("postgres", "entering a fence", &failed);
-    fence_result(&holder, called.map(drop), recognize, classify)
+    await_fence(&holder, call, recognize, classify).await
 }
 
 fn recognize(failed: &sqlx::Error) -> Option<FenceFailure> {

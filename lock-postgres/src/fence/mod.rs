@@ -9,18 +9,31 @@ use lock_core::Result;
 
 use crate::config::table::Table;
 
+/// A condition that is always true, and that sets the same keepalives for the current transaction as `fence.sql`.
+///
+/// A fence's row lock lasts as long as its transaction, and by default the server needs two hours to notice that a
+/// client's host has died. With these settings, it closes the connection after 30 seconds of silence. The kernel of a
+/// live host answers the probes, however long its program computes. `idle_in_transaction_session_timeout` would end the
+/// transaction of that healthy holder too, and `tcp_user_timeout` that of one that reads a large result slowly.
+///
+/// The server sends no probes while a reply is unacknowledged. If the host dies in the middle of a statement, the
+/// retransmission limit applies instead, which is about 15 minutes on Linux. A server on Windows ignores the count,
+/// and logs that.
+const SET_KEEPALIVES: &str = "set_config('tcp_keepalives_idle', '10', true) is not null \
+    and set_config('tcp_keepalives_interval', '5', true) is not null \
+    and set_config('tcp_keepalives_count', '4', true) is not null";
+
 /// SQL statements that fence your own transaction, for use with any client.
 ///
 /// Use them for data in the same database. The writing transaction first reads and locks the lease row, so
-/// no conflicting lease is granted until it ends. Renewals are not blocked.
+/// no conflicting lease is granted until it ends. Renewals are not blocked. Each statement also sets TCP keepalives for
+/// the transaction, so that the server ends it if this host dies.
 ///
 /// ```
 /// # mod leasehold { pub use lock_postgres as postgres; }
 /// let fence = leasehold::postgres::FenceCondition::of_table("public.leasehold")?;
-/// assert_eq!(
-///     fence.check(),
-///     "select 1 from \"public\".\"leasehold\" where name = $1 and token = $2 and holder = $3 for key share"
-/// );
+/// let lease = r#"select 1 from "public"."leasehold" where name = $1 and token = $2 and holder = $3"#;
+/// assert!(fence.check().starts_with(lease));
 /// # Ok::<(), lock_core::Error>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,12 +57,12 @@ impl FenceCondition {
     }
 
     pub(crate) fn of(table: &Table) -> FenceCondition {
-        let held = format!("{} where name = $1 and token = $2 and holder = $3 for key share", table.leases());
+        let this_lease =
+            |table: String, condition: &str| format!("{table} where {condition} and {SET_KEEPALIVES} for key share");
+        let held = this_lease(table.leases(), "name = $1 and token = $2 and holder = $3");
         // A semaphore's row name has a prefix.
-        let share = format!(
-            "{} where name in ($1, chr(1) || $1) and token = $2 and holder = $3 and not revoked for key share",
-            table.shares()
-        );
+        let share =
+            this_lease(table.shares(), "name in ($1, chr(1) || $1) and token = $2 and holder = $3 and not revoked");
         let demand =
             |row: &str| format!("select 1 / (select count(*) from (select 1 from {row}) as held)::integer as held");
         FenceCondition {
@@ -59,9 +72,8 @@ impl FenceCondition {
             check_share: format!("select 1 from {share}"),
             #[cfg(feature = "sqlx-pool")]
             check_only_permit: format!(
-                "select 1 from {} where name = chr(1) || $1 and token = $2 and holder = $3 and not revoked \
-                 for key share",
-                table.shares()
+                "select 1 from {}",
+                this_lease(table.shares(), "name = chr(1) || $1 and token = $2 and holder = $3 and not revoked")
             ),
         }
     }

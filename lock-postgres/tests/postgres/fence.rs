@@ -128,7 +128,10 @@ mod from_rust {
             let error = enter(&scene, "Odd\" name", token).await.unwrap_err();
             let text = error.to_string();
             assert!(error.kind() == ErrorKind::Fenced && text.contains(cause) && !text.contains(other), "{error:?}");
+            assert!(!text.contains("pass the sequencer"), "{text}");
         }
+        let bare_token = scene.table.server.try_psql(&format!("select {quoted}.enter_fence('счёт/4.2''', 'x.9.b')"));
+        assert!(bare_token.as_ref().is_err_and(|error| error.contains("pass the sequencer")), "{bare_token:?}");
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -40,6 +40,8 @@ mod rows;
 mod runs;
 mod scene;
 mod shares;
+#[cfg(feature = "sqlx-pool")]
+mod stalled_holders;
 mod standbys;
 mod tables;
 mod tls;

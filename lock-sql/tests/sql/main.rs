@@ -8,6 +8,7 @@ mod diagnosis;
 mod faults;
 mod fence;
 mod fence_function;
+mod fence_holder;
 mod fence_schedules;
 mod fixture;
 mod idle;
