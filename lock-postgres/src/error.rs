@@ -193,6 +193,13 @@ pub(crate) fn classify_check(server: &str, error: &sqlx::Error) -> Error {
 
 fn known_connect_error(server: &str, error: &sqlx::Error) -> Option<Error> {
     let text = message(error);
+    if let Some(part) = unsupported_login_part(error) {
+        // sqlx's own message quotes the offending character.
+        return Some(Error::invalid_config(format!(
+            "{server}: the library sqlx cannot log in with this {part}, because SASLprep rejects it; choose one \
+             without emoji, control characters or right-to-left letters"
+        )));
+    }
     let refuse = |kind, what| connect_error(server, error, Some((kind, what)));
     let known = match sqlstate(error).as_deref().map(|code| pooler_sqlstate(code, &text)) {
         Some("28000") if requires_tls(&text) => {
@@ -219,6 +226,21 @@ fn known_connect_error(server: &str, error: &sqlx::Error) -> Option<Error> {
         _ => return None,
     };
     Some(known)
+}
+
+/// The part of the login that sqlx could not normalise for SCRAM. libpq and the server use such a password unchanged.
+fn unsupported_login_part(error: &sqlx::Error) -> Option<&'static str> {
+    let sqlx::Error::Configuration(cause) = error else { return None };
+    let cause = cause.to_string();
+    let rest = cause.strip_prefix("Failed to saslprep ")?;
+    Some(if rest.starts_with("username") { "user name" } else { "password" })
+}
+
+/// Returns true if the server refused a login, or if a pooler gave one of the codes that it uses for everything.
+pub(crate) fn may_refuse_login(error: &sqlx::Error) -> bool {
+    let Some(code) = sqlstate(error) else { return false };
+    let code = pooler_sqlstate(&code, &message(error));
+    code.starts_with("28") || matches!(code, "08P01" | "XX000")
 }
 
 /// Returns true if a pooler refused a connection because it does not use TLS.

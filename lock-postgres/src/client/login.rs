@@ -24,7 +24,9 @@ pub(crate) struct Login {
 impl Login {
     /// The login for one host. `config` must have the provider's current credentials.
     pub(crate) fn at(config: &PostgresConfig, host: &str, port: u16) -> Login {
-        Login { user: config.user.clone(), password: config.password_for(host, port) }
+        // If the server then refuses the login, the error says why the password file was unusable.
+        let password = config.password_for(host, port).unwrap_or_default();
+        Login { user: config.user.clone(), password }
     }
 
     fn apply(&self, mut endpoint: Endpoint, files: Arc<TlsFiles>) -> Endpoint {

@@ -12,6 +12,7 @@ pub(crate) mod lender;
 mod login;
 mod message;
 pub(crate) mod pool;
+mod refusal;
 pub(crate) mod reply;
 pub(crate) mod socket;
 mod sqlx_calls;

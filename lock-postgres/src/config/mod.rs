@@ -6,8 +6,8 @@ pub(crate) mod libpq;
 pub(crate) mod table;
 
 use std::borrow::Cow;
-use std::fmt;
 use std::time::Duration;
+use std::{fmt, io};
 
 use lock_core::kit::{FailOver, refuse_beside};
 use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
@@ -75,6 +75,8 @@ pub struct PostgresConfig {
     pub prune_after: Duration,
     /// The libpq parameters of the URL.
     pub(crate) libpq: libpq::Parameters,
+    /// Why the client certificate in `~/.postgresql` is unusable, if it is.
+    pub(crate) default_certificate_error: Option<String>,
 }
 
 /// How locks are stored.
@@ -137,6 +139,7 @@ impl PostgresConfig {
             poll_interval: Self::DEFAULT_POLL_INTERVAL,
             prune_after: Self::DEFAULT_PRUNE_AFTER,
             libpq: libpq::Parameters::default(),
+            default_certificate_error: None,
         }
     }
 
@@ -217,11 +220,17 @@ impl PostgresConfig {
     }
 
     /// The password for this host: the configured one, or else that of the password file.
-    pub(crate) fn password_for(&self, host: &str, port: u16) -> Option<String> {
+    ///
+    /// # Errors
+    ///
+    /// Why the password file is unusable, if it is needed.
+    pub(crate) fn password_for(&self, host: &str, port: u16) -> io::Result<Option<String>> {
+        if self.password.is_some() {
+            return Ok(self.password.clone());
+        }
         let user = self.user.as_deref().unwrap_or_default();
         let database = self.database.as_deref().unwrap_or(user);
-        let from_file = || libpq::password_from_file(&self.libpq, [host, &port.to_string(), database, user]);
-        self.password.clone().or_else(from_file)
+        libpq::password_from_file(&self.libpq, [host, &port.to_string(), database, user])
     }
 
     /// The name of the connections.

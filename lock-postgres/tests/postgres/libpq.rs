@@ -23,7 +23,8 @@ enum Expected {
     Ours(Option<&'static str>),
 }
 
-/// The URL, and the setup: `NAME=value` for a variable or `~/file=text` for a file, separated by `|`.
+/// The URL, and the setup: `NAME=value` for a variable or `~/file=text` for a file, separated by `|`. Only
+/// `~/shared` can be read by other users.
 type Case = (&'static str, &'static str, Expected);
 
 const LOGINS: &[Case] = &[
@@ -92,7 +93,12 @@ const IMPLIED_TLS: &[Case] = &[
     ("{url}?sslcert={cert}&sslkey={key}", "SSL_CERT_FILE={ca}", Both),
     ("{named}&host=wrong.test&sslcert={cert}&sslkey={key}", "SSL_CERT_FILE={ca}", OnlyPsql("certificate")),
     ("{named}&host=wrong.test&sslcert={cert}&sslkey={key}", "~/.postgresql/root.crt={ca text}", Both),
-    ("{url}", "~/.postgresql/root.crt={other text}", OnlyPsql("certificate")),
+    ("{url}", "~/.postgresql/root.crt={other text}", Both),
+    ("{url}", "PGSSLROOTCERT={other}", OnlyPsql("certificate")),
+    ("{url}", "PGSSLMODE=require|~/.postgresql/root.crt={other text}", Neither("certificate")),
+    ("{url}", "PGSSLMODE=prefer|~/.postgresql/root.crt={other text}", Both),
+    ("postgres://plain@{at}/db", "~/.postgresql/root.crt={ca text}", Both),
+    ("postgres://{login}@/db", "PGHOST={sockets}|~/.postgresql/root.crt=", Both),
     ("postgres://plain@{at}/db", "PGSSLCERT={cert}|PGSSLKEY={key}", OnlyPsql("pg_hba.conf")),
 ];
 
@@ -102,6 +108,22 @@ const SELF_SIGNED: &[Case] = &[
     ("{url}?sslmode=require&sslrootcert={other}", "", Neither("certificate")),
     ("{named}&host=authority&sslmode=verify-full&sslrootcert={ca}", "", Both),
     ("{named}&host=wrong.test&sslmode=verify-full&sslrootcert={ca}", "", Neither("certificate")),
+];
+
+/// Refusals whose cause is not the one that the server or the library reports.
+const HIDDEN_CAUSES: &[Case] = &[
+    ("postgres://app@{at}/db", "PGPASSFILE={home}/shared|~/shared=*:*:*:app:se\\:cret", Neither("chmod 600")),
+    ("postgres://app@{at}/db", "PGPASSFILE={home}/absent", Neither("No such file")),
+    ("postgres://app@{at}/db", "~/.pgpass=\0#\0\n\0", Neither("save it as UTF-8")),
+    ("postgres://plain@{at}/db", "PGPASSFILE={home}/shared|~/shared=*:*:*:*:se\\:cret", Both),
+    (
+        "postgres://certified@{at}/db?sslmode=require",
+        "~/.postgresql/postgresql.crt=x|~/.postgresql/postgresql.key=x",
+        Neither("postgresql.crt was ignored"),
+    ),
+    ("{url}?sslmode=require&channel_binding=require", "", OnlyPsql("channel_binding")),
+    ("{url}?sslcert={ca}", "", Ours(Some("for a CA, write ca="))),
+    ("postgres://app@{at}/db", "PGPASSWORD=se🔑cret", Neither("sqlx")),
 ];
 
 const URL_VARIABLE: &str = "LEASEHOLD_TEST_URL";
@@ -177,7 +199,11 @@ async fn compare(certificate: &str, cases: &[Case]) {
         let (files, variables): (Vec<_>, Vec<_>) =
             setup.split('|').filter_map(|part| part.split_once('=')).partition(|(name, _)| name.starts_with("~/"));
         for (file, text) in files {
-            write_private(&home.path().join(&file[2..]), text);
+            let path = home.path().join(&file[2..]);
+            write_private(&path, text);
+            if file == "~/shared" {
+                fs::set_permissions(path, fs::Permissions::from_mode(0o644)).unwrap();
+            }
         }
         let run = |command: &mut Command| {
             command.env_clear().envs(variables.iter().copied()).env(URL_VARIABLE, fill(url)).output().unwrap()
@@ -198,9 +224,10 @@ async fn compare(certificate: &str, cases: &[Case]) {
         let output = run(Command::new(std::env::current_exe().unwrap()).args(arguments));
         let output = String::from_utf8_lossy(&output.stdout);
         let outcome = output.split("outcome: ").nth(1).and_then(|rest| rest.lines().next()).unwrap_or(&output);
+        let shows_password = outcome.contains("cret") || outcome.contains('🔑');
         let is_right = match refusal {
             None => outcome == "Ok(())",
-            Some(text) => outcome.starts_with("Err((false") && outcome.contains(text) && !outcome.contains("cret"),
+            Some(text) => outcome.starts_with("Err((false") && outcome.contains(text) && !shows_password,
         };
         if !is_right {
             failures.push(format!("{url}, {expected:?}: {outcome}"));
@@ -224,6 +251,11 @@ async fn tls_works_as_in_psql() {
 #[tokio::test]
 async fn tls_files_are_enforced_without_an_sslmode() {
     compare("server", IMPLIED_TLS).await;
+}
+
+#[tokio::test]
+async fn refusal_names_a_hidden_cause() {
+    compare("server", HIDDEN_CAUSES).await;
 }
 
 #[tokio::test]

@@ -3,8 +3,8 @@
 //! sqlx has no service files, and its reader of password files is private.
 
 use std::collections::BTreeMap;
-use std::env;
 use std::path::{Path, PathBuf};
+use std::{env, io};
 
 use lock_core::kit::{Reloading, read_text};
 use lock_core::{CredentialsProvider, Error, Result};
@@ -26,26 +26,29 @@ pub(super) fn user_file(unix: &str, windows: &str) -> Option<PathBuf> {
     path.exists().then_some(path)
 }
 
-/// The password of the first line that matches the host, port, database and user. An unusable file is
-/// skipped with a warning, as in libpq.
-pub(crate) fn password_from_file(parameters: &Parameters, mut wanted: [&str; 4]) -> Option<String> {
-    let path = parameters.get("passfile").map(PathBuf::from).or_else(|| user_file(".pgpass", "pgpass.conf"))?;
-    let skip = |why: &dyn std::fmt::Display| {
-        tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, store = "postgres", "ignoring the password file (passfile, PGPASSFILE or .pgpass): {why}");
-    };
-    let text = read_text(&path, MAX_FILE_BYTES).map_err(|error| skip(&error)).ok()?;
+/// The password of the first line that matches the host, port, database and user.
+///
+/// # Errors
+///
+/// Why the file is unusable. As in libpq, that does not prevent a login, because the server may need no password.
+pub(crate) fn password_from_file(parameters: &Parameters, wanted: [&str; 4]) -> io::Result<Option<String>> {
+    let path = parameters.get("passfile").map(PathBuf::from).or_else(|| user_file(".pgpass", "pgpass.conf"));
+    let Some(path) = path else { return Ok(None) };
+    let text = read_text(&path, MAX_FILE_BYTES)?;
     #[cfg(unix)]
-    if std::os::unix::fs::MetadataExt::mode(&path.metadata().ok()?) & 0o077 != 0 {
-        skip(&"other users can access it; run chmod 600 on it");
-        return None;
+    if std::os::unix::fs::MetadataExt::mode(&path.metadata()?) & 0o077 != 0 {
+        return Err(io::Error::other("other users can access it; run chmod 600 on it"));
     }
-    let host = wanted[0];
-    let mut lines = text.lines().filter(|line| !line.starts_with('#'));
-    lines.find_map(|line| {
-        wanted[0] =
-            if SOCKET_DIRECTORIES.contains(&host) && line.starts_with("localhost:") { "localhost" } else { host };
-        password_in(line, wanted)
-    })
+    let [host, port, database, user] = wanted;
+    for line in text.lines().filter(|line| !line.starts_with('#')) {
+        // A line for `localhost` also matches the default socket.
+        let is_for_socket = SOCKET_DIRECTORIES.contains(&host) && line.starts_with("localhost:");
+        let host = if is_for_socket { "localhost" } else { host };
+        if let Some(password) = password_in(line, [host, port, database, user]) {
+            return Ok(Some(password));
+        }
+    }
+    Ok(None)
 }
 
 fn password_in(mut line: &str, wanted: [&str; 4]) -> Option<String> {

@@ -169,31 +169,46 @@ fn resolve_tls(config: &mut PostgresConfig, given: &Parameters) -> Result<()> {
         config.tls = Tls::default();
         return Ok(());
     }
-    let tls = &mut config.tls;
     // A build without TLS refuses a CA, which must not happen because of a file that is meant for any server.
     let has_tls = Tls::provider().is_ok() || sqlx_core::net::tls::available();
-    if tls.ca.is_none() && has_tls {
-        tls.ca = inherited_ca(given);
+    // Where TLS is optional, an impostor could simply offer none, so `root.crt` would only refuse the honest servers of
+    // other clusters. A CA that the user has named is enforced all the same.
+    let is_tls_optional = matches!(mode, TlsMode::Allow | TlsMode::Prefer);
+    let is_ca_named = given.get("sslrootcert").is_some();
+    if config.tls.ca.is_none() && has_tls && (is_ca_named || !is_tls_optional) {
+        config.tls.ca = inherited_ca(given);
     }
     if given.get("sslcertmode").is_some_and(|mode| mode.eq_ignore_ascii_case("disable")) {
-        tls.certificate = None;
-        tls.key = None;
-    } else if tls.certificate.is_none() {
-        let key = given.get("sslkey").map(PathBuf::from).or_else(|| default_file("postgresql.key"));
-        if let Some(certificate) = given.get("sslcert") {
-            tls.certificate = Some(certificate.into());
-            tls.key = key;
-        } else if let Some((certificate, key)) = default_file("postgresql.crt").zip(key) {
-            // This certificate is only a default, and the server may need none.
-            match Tls::default().identity(&certificate, &key).load_files() {
-                Ok(_) => (tls.certificate, tls.key) = (Some(certificate), Some(key)),
-                Err(error) => {
-                    tracing::warn!(target: lock_core::kit::MISTAKE_TARGET, store = "postgres", "no client certificate: {error}")
-                }
+        config.tls.certificate = None;
+        config.tls.key = None;
+    } else if config.tls.certificate.is_none() {
+        inherit_identity(config, given)?;
+    }
+    config.tls.load_files().map(drop)
+}
+
+/// Takes the client certificate from libpq's parameters, or else from `~/.postgresql`.
+fn inherit_identity(config: &mut PostgresConfig, given: &Parameters) -> Result<()> {
+    let key = given.get("sslkey").map(PathBuf::from).or_else(|| default_file("postgresql.key"));
+    if let Some(certificate) = given.get("sslcert") {
+        if key.is_none() {
+            // In Prisma's URLs, `sslcert` is the CA.
+            let text = "sslcert or PGSSLCERT names a client certificate, which requires sslkey; for a CA, write ca=";
+            return Err(Error::invalid_config(text));
+        }
+        config.tls.certificate = Some(certificate.into());
+        config.tls.key = key;
+    } else if let Some((certificate, key)) = default_file("postgresql.crt").zip(key) {
+        match Tls::default().identity(&certificate, &key).load_files() {
+            Ok(_) => {
+                config.tls.certificate = Some(certificate);
+                config.tls.key = Some(key);
             }
+            // This certificate is only a default, and the server may need none.
+            Err(error) => config.default_certificate_error = Some(error.to_string()),
         }
     }
-    tls.load_files().map(drop)
+    Ok(())
 }
 
 /// The mode of a URL without `sslmode`.
