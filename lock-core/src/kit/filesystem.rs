@@ -73,6 +73,10 @@ const RAMFS: u32 = 0x8584_58f6;
 #[cfg(target_os = "linux")]
 const OVERLAY: u32 = 0x794c_7630;
 
+const IN_PRIVATE_TMP: &str = "in this service's private temporary directory, so it excludes nobody outside the service, \
+    and systemd deletes it when the service stops";
+const PRIVATE_TMP_REMEDY: &str = "move it to a directory in StateDirectory= or ReadWritePaths=";
+
 /// The result of probing a file system.
 #[derive(Debug, PartialEq, Eq)]
 #[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "only Linux is probed"))]
@@ -100,10 +104,15 @@ impl Filesystem {
         })
     }
 
-    /// Returns the fact `filesystem`: whether data that was synced to `path` survives a power loss.
+    /// Returns the fact `filesystem`: whether data that was synced to `path` survives a power loss. In a systemd
+    /// service's private `/tmp` or `/var/tmp` it does not, whatever the file system.
     pub fn durability(path: &Path) -> Fact {
         const CODE: &str = "filesystem";
         const REMEDY: &str = "put the file on a local disk";
+        if mounts::is_private_tmp(path) {
+            let reason = format!("the file is {IN_PRIVATE_TMP}");
+            return Fact::refuted(CODE, reason, PRIVATE_TMP_REMEDY).protects(Fault::PowerLoss);
+        }
         let unknown =
             |reason| Fact::unknown(CODE, reason, format!("{REMEDY}, or declare durable=true if it is on one"));
         let fact = match probe(path) {
@@ -166,11 +175,7 @@ pub fn private_tmp_warning(path: &Path) -> Option<String> {
     if !mounts::is_private_tmp(path) {
         return None;
     }
-    Some(format!(
-        "{} is in this service's private temporary directory, so it excludes nobody outside the service, and systemd \
-         deletes it when the service stops; move it to a directory in StateDirectory= or ReadWritePaths=",
-        path.display()
-    ))
+    Some(format!("{} is {IN_PRIVATE_TMP}; {PRIVATE_TMP_REMEDY}", path.display()))
 }
 
 /// Logs the [`private_tmp_warning`] for `path`, if there is one.

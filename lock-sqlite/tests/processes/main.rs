@@ -67,6 +67,7 @@ fn main() -> ExitCode {
         paths::removing_a_holders_log_admits_nobody_else,
         paths::renamed_directory_keeps_leases_apart_from_its_successor,
         paths::overlay_has_the_guarantees_of_its_upper_layer,
+        paths::private_tmp_is_not_durable,
         paths::machine_without_id_recognises_its_file_after_a_reboot,
         users::group_members_share_a_file_without_setgid,
         users::denial_names_the_unwritable_file,

@@ -214,6 +214,18 @@ pub(crate) async fn overlay_has_the_guarantees_of_its_upper_layer() {
     child.finish();
 }
 
+pub(crate) async fn private_tmp_is_not_durable() {
+    // systemd mounts a directory with the first name as a service's `/tmp`.
+    for (source, survives) in [("systemd-private-1-a.service-x/tmp", "false"), ("volume", "true")] {
+        let dir = TestDir::on_disk();
+        let at = dir.path().parent().unwrap().display().to_string();
+        let container = in_container(&format!("cd {at}; mkdir -p {source} data; mount --bind {source} data"));
+        let mut child = Process::start_in(&container, &["promise", &format!("{at}/data/locks.db")]);
+        assert_eq!(child.line(), survives, "{source}");
+        child.finish();
+    }
+}
+
 pub(crate) async fn machine_without_id_recognises_its_file_after_a_reboot() {
     let dir = TestDir::new();
     let path = path_of(&dir);
