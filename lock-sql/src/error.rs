@@ -139,8 +139,7 @@ pub fn reconnect_error(error: Error) -> Error {
     Error::refused(ErrorKind::Unavailable, error.to_string()).with_source(error)
 }
 
-/// sqlx reports a failed handshake as invalid data.
-/// Returns true if the TLS handshake failed.
+/// Returns true if the TLS handshake failed. sqlx can report that as invalid data.
 pub fn is_tls_error(error: &sqlx::Error) -> bool {
     match error {
         sqlx::Error::Tls(_) => true,

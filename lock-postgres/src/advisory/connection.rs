@@ -1,5 +1,6 @@
 //! [`LockConnection`]: the handle of a connection that holds advisory locks.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -41,7 +42,8 @@ impl LockConnection {
         is_granted: fn(&Claim) -> bool,
     ) -> LockConnection {
         let (commands, inbox) = mpsc::unbounded_channel();
-        let end_session = EndOnDrop(session.clone());
+        // Ends the session when the task ends, for any reason.
+        let end_session = DropGuard::new(session.clone(), |session| session.end(LossReason::SessionEnded));
         let has_locks = Arc::new(AtomicBool::new(false));
         let locks = HeldLocks::new(connection, statements, limit, has_locks.clone());
         let task = Task::new(locks, session.clone(), ends_with_session, is_granted);
@@ -92,15 +94,6 @@ impl LockConnection {
         let (sender, reply) = oneshot::channel();
         self.commands.send(command(sender)).ok()?;
         reply.await.ok()
-    }
-}
-
-/// Ends the session when the task ends, for any reason.
-struct EndOnDrop(Session);
-
-impl Drop for EndOnDrop {
-    fn drop(&mut self) {
-        self.0.end(LossReason::SessionEnded);
     }
 }
 

@@ -1,5 +1,6 @@
 //! [`Socket`]: carries statements, and possibly notifications between them.
 
+use std::mem::DropGuard;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 
@@ -159,7 +160,8 @@ impl SharedListener {
 
     fn exchange<'a>(&'a self, sql: Arc<str>, values: Option<&'a [Value]>) -> BoxFuture<'a, sqlx::Result<Results>> {
         Box::pin(async move {
-            let _demand = Demand::new(&self.demand);
+            self.demand.send_modify(|count| *count += 1);
+            let _demand = DropGuard::new(&self.demand, |demand| demand.send_modify(|count| *count -= 1));
             let mut slot = self.listener.lock().await;
             let closed = || sqlx::Error::Io(std::io::ErrorKind::ConnectionAborted.into());
             let mut taken = slot.take().ok_or_else(closed)?;
@@ -209,21 +211,6 @@ impl SharedListener {
 
     fn is_closed(&self) -> bool {
         self.is_closed.load(Ordering::Acquire)
-    }
-}
-
-struct Demand<'a>(&'a watch::Sender<usize>);
-
-impl Demand<'_> {
-    fn new(count: &watch::Sender<usize>) -> Demand<'_> {
-        count.send_modify(|count| *count += 1);
-        Demand(count)
-    }
-}
-
-impl Drop for Demand<'_> {
-    fn drop(&mut self) {
-        self.0.send_modify(|count| *count -= 1);
     }
 }
 

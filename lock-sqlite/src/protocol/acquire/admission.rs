@@ -55,13 +55,18 @@ pub(crate) fn evaluate(tx: &mut Transaction<'_>, key: &Key, row: Option<&Row>, c
     let mark = row.and_then(|row| row.mark);
     // A waiter has both a mark and an entry only if its own share ended during its wait. It and the readers before it then
     // wait for each other, until that mark expires.
-    if let Some(mark) = mark.filter(|mark| by.is_none() && mark.holder != holder && !share.is_exclusive()) {
+    if by.is_none()
+        && !share.is_exclusive()
+        && let Some(mark) = mark
+        && mark.holder != holder
+    {
         by = Some(mark.held_by(tx.now()));
     }
     let entry = if has_entries { queue::find(tx, key, holder)? } else { None };
     let position = entry.map(|entry| entry.position);
     // A writer with a mark and no entry goes first, because the queued readers wait for it.
-    let is_first = !has_entries || position.is_none() && mark.is_some_and(|mark| mark.holder == holder);
+    let has_only_mark = position.is_none() && mark.is_some_and(|mark| mark.holder == holder);
+    let is_first = !has_entries || has_only_mark;
     let checked = if by.is_some() { MIN_CHECKED } else { MIN_CHECKED.max(share.limit().into()) };
     let ahead = if is_first { None } else { queue::ahead(tx, key, position, MAX_COUNTED, checked)? };
     let mut blocked = match (by, &ahead) {
