@@ -1,4 +1,6 @@
 //! Classification of sqlx errors.
+//!
+//! Errors 1213, 1020, 3101 and 1205 mean that nothing happened; the first three are retried.
 
 use lock_core::kit::{Cause, SERVER_FULL, UNKNOWN_ANSWER, is_interruption};
 use lock_core::{Effect, Error, ErrorKind};

@@ -3,6 +3,8 @@
 //! After a vacuum that found a table empty, the planner expects one row there until the next analysis, and joins
 //! become nested loops. The server counts the rows of each statement for a batch and its tables, and for ten times
 //! that size. One call must read only a few rows of the larger tables.
+//!
+//! Ten times the batch and tables may read at most twenty times the rows. Comparisons in memory may grow quadratically.
 
 use lock_sql::Turn;
 use lock_testkit::PostgresServer;

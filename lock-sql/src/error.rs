@@ -1,4 +1,16 @@
 //! The errors that do not depend on a server's error codes.
+//!
+//! While a store opens, and in `init`, these codes give a `Protocol` error and exit code 78, and `--wait` does not
+//! retry:
+//!
+//! | Store | Codes |
+//! |---|---|
+//! | PostgreSQL | SQLSTATE classes 42 and 0A, but not for missing privileges or lock tables, or stale statements |
+//! | MySQL | 1193 (an unknown variable), 4501 (MySQL Router) and 9006 (ProxySQL) |
+//!
+//! Any other unknown code on a new connection counts as an outage, because a proxy reports a lost server at the same
+//! moment. The error then says "connecting failed" with the server's message, the exit code is 69, and `--wait`
+//! retries. A store that is already open also retries a connection that is rejected with one of the codes above.
 
 use std::fmt;
 

@@ -1,4 +1,6 @@
 //! [`ServerStatus`]: the facts about a server, and the guarantees that follow from them.
+//!
+//! A refused probe only leaves its fact unknown. The remedy names a privilege only if the server denied one.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};

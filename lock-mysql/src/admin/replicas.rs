@@ -1,4 +1,7 @@
 //! [`Replicas`]: the evidence about servers that could take over.
+//!
+//! Replicas are inferred from log readers, status counters, cluster settings, or the note in `leasehold_meta` of a
+//! process that saw one.
 
 use std::sync::Arc;
 

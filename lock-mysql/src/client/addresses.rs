@@ -7,6 +7,10 @@
 //!
 //! Other machines get no further attempts. There, a distant address looks like a silent one, and MySQL counts each bare
 //! connection towards `max_connect_errors`.
+//!
+//! So if the first address of another machine is silent, connecting times out. It does for a name with only loopback
+//! addresses too, with `verify-full` or the application's pool. While the first address of `localhost` is silent, the
+//! refusal of a wrong password is not final either, so connecting times out with both errors.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::OnceLock;

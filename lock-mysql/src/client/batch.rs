@@ -1,4 +1,7 @@
 //! [`send`]: sends steps as one message, and returns the outcome of each.
+//!
+//! A lone step is a prepared statement. Concurrent steps form one text message with hex-encoded values, which are safe
+//! in any SQL mode.
 
 use std::time::Duration;
 

@@ -1,4 +1,14 @@
 //! Opening and checking a connection to the primary.
+//!
+//! The store uses the first host that is the primary. It skips a host that has `read_only` or `transaction_read_only`
+//! on globally, is outside its group or cluster, or has no majority.
+//!
+//! Sessions use autocommit, bounded waits for row and table locks and READ COMMITTED (REPEATABLE READ with statement
+//! logging).
+//!
+//! There is no detection of incompatible servers by vendor. They are expected to fail at `timestamp = default`, a
+//! message with several statements, the read of the session's mark, or `select … into` a variable. Do not add fallbacks
+//! for those: on some of these servers, `lock in share mode` locks nothing.
 
 use std::fmt;
 use std::net::IpAddr;

@@ -1,4 +1,8 @@
 //! [`PrimaryCheck`]: verifies that a connection still leads to the primary.
+//!
+//! The check is repeated before each message and after each write, so holders and watchers leave a former primary even
+//! if their user could still write there. Only a waiter's poll of its queue position omits it. The poll that a
+//! process's first waiters share includes it.
 
 use lock_core::kit::{Cause, FailOver};
 use lock_core::{Error, ErrorKind, Result};

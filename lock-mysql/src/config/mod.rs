@@ -169,6 +169,12 @@ impl MySqlConfig {
     /// Parses a store URL, which may have the parameters of other MySQL clients. Without a host or socket, it
     /// uses `MYSQL_HOST`, `MYSQL_TCP_PORT` and `MYSQL_UNIX_PORT`.
     ///
+    /// `tls=true`, `sslaccept=strict` and `ssl_verify_identity=true` mean `verify-full`. `verifyServerCertificate=true`
+    /// and `ssl_verify_cert=true` mean `verify-ca`. `ssl=true`, `useSSL=true` and `requireSSL=true` mean `require`, or
+    /// `verify-full` beside a TLS file. You can also write `ssl-mode`, `ssl-ca`, `ssl-cert` and `ssl-key`, and the
+    /// schemes `jdbc:mysql`, `mysql2`, `trilogy` and `mysql+DRIVER`. Key stores, cipher lists and revocation lists are
+    /// refused.
+    ///
     /// # Errors
     ///
     /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for a missing URL part, an unknown parameter or

@@ -1,4 +1,7 @@
 //! The layout of the tables, and the script that creates them.
+//!
+//! The fence tables follow the leases through cascading foreign keys, so a shared lock on them blocks takeovers but not
+//! renewals. A unique index would also lock the adjacent gap at REPEATABLE READ, and block other names.
 
 use lock_core::{Error, Result};
 

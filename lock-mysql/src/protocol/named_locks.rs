@@ -1,4 +1,10 @@
 //! [`NamedLocks`]: the `GET_LOCK` locks of this process.
+//!
+//! All named locks share one connection. After a reconnect they are taken again, and a lease ends if other code got
+//! there first. A marker lock `leasehold:HOLDER` identifies the connection for `break`. The table is read on another
+//! connection, so a locked table costs no named lock.
+//!
+//! Waiters leave the queue while other code holds the name.
 
 use std::collections::HashMap;
 use std::fmt;

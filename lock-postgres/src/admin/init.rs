@@ -1,4 +1,6 @@
 //! Checking and creating the tables, and starting a new realm.
+//!
+//! `init` waits only a second for a table, since lock operations would queue behind it.
 
 use lock_core::kit::Cause;
 use lock_core::{Error, ErrorKind, Realm, Result};

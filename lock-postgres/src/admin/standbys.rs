@@ -1,4 +1,8 @@
 //! Detects standbys that could take over without every commit, and records that they exist.
+//!
+//! A disconnected standby is inferred from replication slots and roles, `synchronous_standby_names`, `wal_keep_size`, a
+//! later timeline, an earlier sighting, or `primary_conninfo`. Only a role with `pg_read_all_settings` can read the
+//! last; its `init` or connection records the standby for all roles. Backups and logical consumers do not count.
 
 use lock_core::kit::FailOver;
 use lock_core::{Fact, Fault};

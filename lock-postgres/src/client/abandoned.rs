@@ -1,8 +1,13 @@
 //! Terminating the backends whose statement the store gave up on.
 //!
+//! A new connection does this, because a commit that waits for a standby notices neither a timeout nor a closed
+//! connection.
+//!
 //! Pgpool-II can take the end of a backend for a failure of the server, and then detach the primary for all its
 //! clients. It expects that end only after a simple message with a single `select`, which passes a constant to
 //! `pg_terminate_backend`. So the process IDs are read first, and each gets its own message.
+//!
+//! That message repeats the conditions that identify the backend, so it cannot end another client's.
 
 use sqlx::Row as _;
 

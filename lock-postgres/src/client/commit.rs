@@ -1,6 +1,10 @@
 //! [`confirm_commit`]: checks that the synchronous standbys have a commit.
 //!
 //! A commit whose wait for them is cancelled succeeds with only a warning, which sqlx does not expose.
+//!
+//! The check covers writes, "held" answers and run records, which are read again for that. It needs
+//! `pg_read_all_stats`. A role without it commits a second time instead, which can be cancelled too, so it is refused
+//! for correctness, even with `failover=synchronous`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! [`Connection`]: one connection to the primary.
+//!
+//! A statement is prepared at its second use on a connection, because preparing takes a round trip. A message with
+//! several batches uses SQL's `prepare` and `execute` instead, which take none.
 
 use std::collections::HashSet;
 use std::sync::Arc;

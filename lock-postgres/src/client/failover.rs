@@ -1,4 +1,13 @@
 //! [`CurrentPrimary`]: what the connections of a store know about the primary.
+//!
+//! The primary is checked again by each connection in use, at most once a second. A single release and a queued
+//! waiter's grant carry that check in their own message, where it makes the transaction read-only on a former primary.
+//! A handover thus takes one round trip on each side, after a hold of any length. A grant is not sent again after a
+//! crash, so it checks first if its connection was silent for four seconds. A role that is read-only on every host gets
+//! the one with the latest timeline, unless the store could write before: then the setting marks a switchover.
+//!
+//! If a role has `default_transaction_read_only`, and the server refuses `pg_current_wal_lsn()`, as Aurora is reported
+//! to by default, the server is reported as a standby.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

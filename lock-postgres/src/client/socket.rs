@@ -1,4 +1,17 @@
 //! [`Socket`]: carries statements, and possibly notifications between them.
+//!
+//! Pgpool-II forwards startup settings, so its connections count as direct. It would still answer a single `select`
+//! from a standby, where a job would miss its own record, or an advisory heartbeat its row. Three things prevent that,
+//! and none costs a round trip:
+//!
+//! | Measure | Applies to | Defeated by |
+//! |---|---|---|
+//! | A leading `/*NO LOAD BALANCE*/` | Direct connections, including borrowed ones | `allow_sql_comments` |
+//! | A volatile function or a catalog table in the statement | Reads of leases and run records | A function list, unless a catalog is read |
+//! | Several statements in one message | Pooled connections, messages with several batches, and the first check of any connection | Neither setting |
+//!
+//! A pooled step begins with its connection's tag instead of the comment, because an abandoned backend is found by that
+//! prefix.
 
 use std::mem::DropGuard;
 use std::sync::atomic::{AtomicBool, Ordering};

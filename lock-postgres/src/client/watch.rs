@@ -1,4 +1,13 @@
 //! [`Wakeups`]: notifications of releases, for the waiters of this process.
+//!
+//! A store without waiters stops listening after a few notifications, because each one wakes every listening backend of
+//! the database. Its next wait listens again, and can take a round trip or two more. A holder listens for 3 s after its
+//! wait, so that the release of a short hold does not wait behind `unlisten`. A release just at that moment still can.
+//!
+//! Pgpool-II 4.3 deadlocks if it reads a notification after a statement's `Bind` and before its `Sync`: it waits for a
+//! reply to messages that it has not finished forwarding. Simple messages are not affected, so the manual asks for
+//! `pooler=true`. Sending them on every listening connection would make all direct users plan each statement again. A
+//! borrowed pool is not affected, because its listener prepares nothing.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -145,6 +145,21 @@ impl PostgresConfig {
 
     /// Parses a store URL.
     ///
+    /// A login needs the `//`. Without it, `postgres:PASSWORD@HOST` would name a database on the default server, so it
+    /// is refused if a port or a path follows the `@`. Otherwise it cannot be told from a name such as
+    /// `postgres:my@db`. Errors hide what precedes an `@` in a database's name, but that server receives the name, and
+    /// may log it.
+    ///
+    /// These settings differ from libpq:
+    ///
+    /// - A certificate that fails verification is an error even with `sslmode=prefer`. That mode retries without TLS
+    ///   only if `pg_hba.conf` rejects TLS, and no TLS file is in use.
+    /// - `channel_binding=require` is unavailable, so leasehold enforces `sslmode=verify-full` instead.
+    /// - Other settings that it cannot enforce, such as `sslcrl` and `require_auth`, are refused.
+    /// - Encrypted keys, X.509 version 1 certificates, GSSAPI and OAuth are not supported.
+    /// - Standbys and read-only servers are skipped, whatever `target_session_attrs` says.
+    /// - `connect_timeout=0` means 60 s, the maximum.
+    ///
     /// # Errors
     ///
     /// [`InvalidConfig`](lock_core::ErrorKind::InvalidConfig) for an unsupported URL part, an unknown

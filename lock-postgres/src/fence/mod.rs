@@ -1,4 +1,7 @@
 //! Fences in the caller's own transaction: [`FenceCondition`] for this store's locks, and `enter` for any store's.
+//!
+//! A condition takes `for key share`, which blocks a takeover's `for update` but no renewal. A fenced permit counts
+//! until its transaction ends.
 
 #[cfg(feature = "sqlx-pool")]
 mod admission;

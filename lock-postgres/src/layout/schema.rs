@@ -1,4 +1,6 @@
 //! The layout of the tables, and the script that creates them.
+//!
+//! A fill factor of 70 keeps updates out of the indexes, and autovacuum is tuned to run early.
 
 use std::time::Duration;
 

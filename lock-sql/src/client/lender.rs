@@ -1,4 +1,7 @@
 //! [`Lender`]: the application's pool, from which a store borrows connections.
+//!
+//! An application's pool lends two connections. Each is opened anew, so it cannot be inside the application's
+//! transaction, and is closed instead of returned, because its session settings were changed.
 
 use std::fmt;
 use std::time::Duration;

@@ -1,4 +1,11 @@
 //! [`Pools`]: the connection pools of one store.
+//!
+//! All runtimes share up to `connections` connections, which live on the background runtime, so a holder can renew and
+//! release on any of them. Renewals go ahead of all other steps, and open one more connection if all are in use. A
+//! connection is closed if a statement times out on it, so a holder then needs a new one.
+//!
+//! The stores do not use `sqlx::Pool` for their own connections. It has no priority for renewals, and cannot fetch
+//! credentials or search for the primary on each connect.
 
 use std::any::Any;
 use std::fmt;

@@ -1,4 +1,10 @@
 //! The rows of a lock: their table, their names, and when unused ones are deleted.
+//!
+//! Tokens come from the committed row, never from a sequence, whose values can be used out of order or repeat after a
+//! crash. Pruning raises the floor in the transaction that deletes rows, and new rows start above it.
+//!
+//! Now and then, at random, a new name prunes the next rows in name order. Chance works for short-lived processes where
+//! a counter would not, and an index by age would be written by every renewal.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,6 +1,10 @@
 //! Leaving a server's last connections to holders and other applications.
 //!
 //! A store that holds nothing disconnects from a crowded server, and connects only to refresh its queue entries.
+//!
+//! Distant waiters do so when less than a fifth of the connections are free, and others at a twentieth. They keep their
+//! places, but can be up to 2.5 s late. Borrowed and pooled connections stay open, as do those of PostgreSQL's advisory
+//! mode.
 
 use std::pin::pin;
 use std::time::Duration;

@@ -1,4 +1,13 @@
 //! Creating, reading and deleting queue entries.
+//!
+//! A refused newcomer enters the queue in a second call, and then keeps refreshing its entry. Calls for the queue are
+//! limited, so a saturated connection loses order rather than throughput.
+//!
+//! A newcomer is refused while anyone waits. On PostgreSQL, the exception is a reader that finds only readers waiting.
+//! It is granted at once, so that the queue empties after a writer, however many readers follow.
+//!
+//! On PostgreSQL the table is unlogged, so waiters enter it again after a crash or failover. Quorum members and
+//! PostgreSQL's advisory mode ignore the queue, and can overtake its waiters.
 
 use std::time::Duration;
 

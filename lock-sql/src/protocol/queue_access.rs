@@ -1,4 +1,7 @@
 //! [`Queue`]: a store's access to the optional queue table.
+//!
+//! A MySQL proxy that rejects `explain` makes the table look unusable. `doctor` then advises privileges on it although
+//! they are granted, and waiters of different processes are served in no order.
 
 use std::collections::HashMap;
 use std::sync::Mutex;

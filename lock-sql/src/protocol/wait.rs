@@ -2,6 +2,13 @@
 //!
 //! A waiter at the front of the queue watches the holders, as it would without a queue, so releases need not know
 //! about the queue. The others watch their predecessor, or poll.
+//!
+//! Only the release of a share reads the queue, to wake every waiter that now fits.
+//!
+//! With notifications, deleting an entry wakes only the waiter behind it, so a handover takes four calls with any
+//! number of waiters: the first request, entering the queue, the grant and the release. If the entry's claim got an
+//! exclusive lease of a second or more, that waiter is woken at the lease's end instead. Without notifications, waiters
+//! poll, and less often the more releases they still need.
 
 use std::future::pending;
 use std::time::Duration;

@@ -1,4 +1,8 @@
 //! Conditions that callers wait for. The client's thread checks them, so a poll wakes no task.
+//!
+//! The connection's thread polls SQLite's change counter in shared memory. After a change it checks the waiter's
+//! admission in a read transaction, and wakes the task only if a request would succeed. Waiters therefore leave the
+//! write lock to renewals, however often the file changes.
 
 use std::time::{Duration, Instant};
 

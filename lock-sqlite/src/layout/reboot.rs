@@ -2,6 +2,9 @@
 //!
 //! A row's times refer to one boot's clock. So a release with a hold also stores that hold as a time of day, in two more
 //! fields of the row's `info`. Other readers ignore them, and the next grant replaces them.
+//!
+//! The first process of a boot turns them into a new deadline, at most `hold_ms` away. It does so for an adopted file
+//! too.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -1,4 +1,10 @@
 //! Reads and writes of a name's queue. It only ever refuses a claim, so exclusion does not depend on it.
+//!
+//! A refused waiter adds an entry. A process that is stopped inside a write blocks the file, so a repeated request only
+//! reads. The waiter shows that it runs with a heartbeat, which is a kernel lock on one byte of the file. Entries of
+//! systems without 64-bit lock offsets last 2 s and are written at each request.
+//!
+//! An entry that has lapsed, or is from another boot, is ignored and later deleted.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -6,6 +6,10 @@
 //! A list decides only for claims that are new to their name. If one of a name's claims already has a lease there, or
 //! needs more of the queue than the deletion of its entry, the name is left unchanged. Its row in the reply is then
 //! `undecided`, and its claims are sent again alone.
+//!
+//! With row logging, the requests for shares in one message use one transaction for up to 63 claims, whatever their
+//! names. So do those of writers, and the releases of shares, which run first. All are sent again alone if the server
+//! refuses the transaction.
 
 use lock_sql::Turn;
 

@@ -2,6 +2,9 @@
 //!
 //! A record's name has a prefix that no lock or semaphore has, and it never expires. It is therefore
 //! neither listed nor pruned as a lease, and it needs no further table or privilege.
+//!
+//! A write first extends the holder's lease by a microsecond, so that a cluster certifies the check. On multi-primary
+//! clusters, a read first waits for the other members' commits.
 
 use crate::layout::statement::Statement;
 

@@ -8,6 +8,8 @@
 //! fences its holder's transaction.
 //!
 //! `(… in (select …)) is true` is one hash lookup. Without `is true`, it would become a join of two lists.
+//!
+//! A grant reads all of a name's shares, which suits thousands of readers but not millions.
 
 use crate::layout::queue::notify_end;
 use crate::layout::record::row_columns;

@@ -1,4 +1,9 @@
 //! [`Presence`]: announces to other processes that a lock file is in use, and with which log.
+//!
+//! SQLite finds its log by path, so two paths to one file would give two logs and two holders. [`Presence`] detects
+//! that through kernel locks, and keeps other programs from deleting the log. It also covers single-file mounts, which
+//! kernels before 5.8 do not report. Every step checks that the file and its `-wal` and `-shm` files are still in
+//! place.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -1,4 +1,7 @@
 //! Decides whether a claim can be granted. It only reads, so that requests and waits share it.
+//!
+//! A writer that waits without an entry, as a quorum's does, leaves a writer's mark to keep later readers out. The
+//! holder of such a mark goes first, because it and the queued readers would otherwise block each other.
 
 use std::time::Duration;
 

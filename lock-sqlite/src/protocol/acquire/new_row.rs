@@ -1,4 +1,12 @@
 //! Bookkeeping for a name that has no row: its first token, and the sweep that bounds the table's size.
+//!
+//! A row outlives its lease to keep the token. In a large table, each new name deletes a few free rows, after raising
+//! the floor to their tokens. New rows start above the floor.
+//!
+//! `lease_floor` also counts the rows. Before a name gets a row, the store compares that count with the table if
+//! another connection has written since the last comparison. A shortfall means that rows were deleted by hand, and
+//! starts a new realm. Above 1,000 rows the comparison runs at most every 100 ms, so a token can repeat for that long
+//! before the realm changes.
 
 use lock_core::Space;
 use rusqlite::{OptionalExtension, params};
