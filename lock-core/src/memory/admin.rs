@@ -15,25 +15,33 @@ impl MemoryStore {
             Some(crate::Expiry::Session(_)) => MemoryStore::with_sessions(crate::Clock::system()),
             _ => MemoryStore::new(),
         };
-        let memory = std::sync::Arc::get_mut(&mut store.0).expect("BUG: a new store has no clones");
-        (memory.imitates, memory.queues) = (Some(guarantees), guarantees.waiting == crate::WaitStyle::Queued);
+        let memory = std::sync::Arc::get_mut(&mut store.memory).expect("BUG: a new store has no clones");
+        memory.imitates = Some(guarantees);
+        memory.queues = guarantees.waiting == crate::WaitStyle::Queued;
         store
+    }
+
+    /// Another client of the same data. On a shared session, one client's renewals would keep the other's leases.
+    #[cfg(feature = "test-util")]
+    pub(crate) fn with_own_sessions(&self) -> MemoryStore {
+        let sessions = self.sessions.is_some().then(crate::kit::Sessions::new);
+        MemoryStore { memory: self.memory.clone(), sessions }
     }
 
     /// Ends every session, as a server would after missed heartbeats. For tests.
     pub fn end_sessions(&self) {
-        let Some(sessions) = &self.0.sessions else { return };
-        locked(&self.0.state).sessions.clear();
+        let Some(sessions) = &self.sessions else { return };
+        locked(&self.memory.state).sessions.clear();
         sessions.end_all(LossReason::SessionEnded);
     }
 
     /// Discards all state and starts a new realm, like a restarted server without persistence. Its
     /// [`Retention`](crate::Retention) then counts from this moment. For tests.
     pub fn forget(&self) {
-        let now = self.0.clock.now();
-        let mut state = locked(&self.0.state);
+        let now = self.memory.clock.now();
+        let mut state = locked(&self.memory.state);
         *state = State { forgot: Some(now), ..State::default() };
-        *locked(&self.0.realm) = Realm::fresh("memory");
+        *locked(&self.memory.realm) = Realm::fresh("memory");
         drop(state);
         self.end_sessions();
     }
@@ -44,8 +52,8 @@ impl MemoryStore {
     pub const FINDING_CODES: &'static [&'static str] = &["scope", "retention", "realm", "locks"];
 
     pub(super) fn findings(&self) -> Vec<Finding> {
-        let now = self.0.clock.now();
-        let state = locked(&self.0.state);
+        let now = self.memory.clock.now();
+        let state = locked(&self.memory.state);
         let held = state.queues.values().flat_map(Queue::holders);
         let held = held.filter(|entry| state.until(entry.until) > now).count();
         let queued = state.queues.values().flat_map(Queue::waiters).count();
@@ -60,7 +68,7 @@ impl MemoryStore {
         vec![
             Finding::info("scope", "the locks are in this process's memory and do not exclude other processes"),
             retention,
-            Finding::info("realm", locked(&self.0.realm).to_string()),
+            Finding::info("realm", locked(&self.memory.realm).to_string()),
             Finding::info("locks", format!("locks held: {held}, waiters: {queued}")),
         ]
     }

@@ -36,8 +36,11 @@ impl Driver for MemoryDriver {
         static NAMED: Mutex<BTreeMap<String, Weak<Memory>>> = Mutex::new(BTreeMap::new());
         let mut named = locked(&NAMED);
         named.retain(|_, store| store.strong_count() > 0);
-        let store = named.get(url.path()).and_then(Weak::upgrade).map_or_else(new, MemoryStore);
-        named.insert(url.path().to_owned(), Arc::downgrade(&store.0));
+        let store = match named.get(url.path()).and_then(Weak::upgrade) {
+            Some(memory) => MemoryStore { memory, sessions: None },
+            None => new(),
+        };
+        named.insert(url.path().to_owned(), Arc::downgrade(&store.memory));
         Ok(Arc::new(store))
     }
 }

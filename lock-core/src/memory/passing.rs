@@ -9,7 +9,7 @@ use crate::types::sync::locked;
 impl MemoryStore {
     /// An imitation passes no leases, because a test that disturbs requests expects every grant to need one.
     pub(super) fn passes_leases(&self) -> bool {
-        self.0.queues && self.0.sessions.is_none() && self.0.imitates.is_none()
+        self.memory.queues && self.sessions.is_none() && self.memory.imitates.is_none()
     }
 
     pub(super) fn notify_of_pass(&self, pass: Pass, retention: Retention) {

@@ -105,7 +105,8 @@ impl Queue {
         let at = self.enter(request);
         *last_token += 1;
         let entry = &mut self.entries[at];
-        (entry.token, entry.since) = (Some(*last_token), request.now);
+        entry.token = Some(*last_token);
+        entry.since = request.now;
         if request.claim.ask().is_some() {
             self.wake_first_waiter();
         }
@@ -140,7 +141,8 @@ impl Queue {
 
     /// Leaves a mark for a waiting exclusive claim that shared holders block, unless there is one already.
     pub(super) fn mark(&mut self, request: &Request<'_>, until: Moment) {
-        let (claim, is_free) = (request.claim, self.mark.as_ref().is_none_or(|mark| mark.until <= request.now));
+        let claim = request.claim;
+        let is_free = self.mark.as_ref().is_none_or(|mark| mark.until <= request.now);
         let is_shared = self.entries.iter().any(|entry| !entry.share.is_exclusive());
         let is_own = self.mark.as_ref().is_some_and(|mark| mark.holder == claim.holder());
         if claim.leaves_mark() && claim.share().is_exclusive() && (is_own || is_free && is_shared) {
@@ -233,7 +235,10 @@ impl Queue {
         self.mark.take_if(|mark| mark.holder == holder);
         let at = self.position(holder)?;
         let left = self.entries.remove(at);
-        if let Some(until) = lingers.filter(|_| left.token.is_some()) {
+        // A waiter has no token, and leaves nothing behind.
+        if let Some(until) = lingers
+            && left.token.is_some()
+        {
             self.entries.insert(at, left.vacated(until));
         }
         Some(left)
@@ -263,7 +268,8 @@ impl Queue {
     /// The waiter that has left a mark.
     pub(super) fn marked_by(&self, now: Moment) -> Option<HeldBy> {
         let mark = self.mark.as_deref()?;
-        let (info, remaining) = (Some(HolderInfo::clone(&mark.info)), Some(mark.until.since(now)));
+        let info = Some(HolderInfo::clone(&mark.info));
+        let remaining = Some(mark.until.since(now));
         Some(HeldBy { info, remaining, share: mark.share, waiting: true, ..HeldBy::holder(mark.holder) })
     }
 

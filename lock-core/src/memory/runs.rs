@@ -13,7 +13,7 @@ use crate::types::{LockName, Result};
 #[async_trait]
 impl RunStore for MemoryStore {
     async fn read_runs(&self, name: &LockName) -> Result<Option<StoredRuns>> {
-        Ok(locked(&self.0.state).runs.get(name).map(StoredRuns::new))
+        Ok(locked(&self.memory.state).runs.get(name).map(StoredRuns::new))
     }
 
     async fn replace_runs(
@@ -23,7 +23,8 @@ impl RunStore for MemoryStore {
         before: Option<&StoredRuns>,
         text: Option<&str>,
     ) -> Result<bool> {
-        let (now, mut state) = (self.0.clock.now(), locked(&self.0.state));
+        let now = self.memory.clock.now();
+        let mut state = locked(&self.memory.state);
         let holds =
             holder.is_none_or(|claim| state.change(key(claim), now, |queue, _| queue.held_mut(claim).is_some()));
         if !holds || state.runs.get(name) != before.map(|before| &before.text) {
@@ -38,6 +39,11 @@ impl RunStore for MemoryStore {
 
     async fn list_runs(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<LockName>> {
         let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        Ok(locked(&self.0.state).runs.range::<LockName, _>(range).take(limit).map(|(name, _)| name.clone()).collect())
+        Ok(locked(&self.memory.state)
+            .runs
+            .range::<LockName, _>(range)
+            .take(limit)
+            .map(|(name, _)| name.clone())
+            .collect())
     }
 }

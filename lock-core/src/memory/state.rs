@@ -8,7 +8,6 @@ use tokio::sync::Notify;
 
 use super::queue::{Entry, LeaseEnd, Queue};
 use crate::contract::{Claim, RenewalOutcome, Retention};
-use crate::kit::Sessions;
 use crate::types::sync::locked;
 use crate::types::{Clock, Guarantees, Holder, LockName, Moment, Realm, Space};
 
@@ -78,7 +77,8 @@ impl State {
     fn sweep(&mut self, now: Moment) {
         let mut queues = std::mem::take(&mut self.queues);
         queues.retain(|_, queue| queue.iter().any(|entry| self.until(entry.until) > now) || queue.has_mark(now));
-        (self.sweep_at, self.queues) = ((2 * queues.len()).max(64), queues);
+        self.sweep_at = (2 * queues.len()).max(64);
+        self.queues = queues;
     }
 
     /// How far back it remembers its grants.
@@ -137,8 +137,6 @@ pub(super) struct Memory {
     pub(super) imitates: Option<Guarantees>,
     /// True if waiting claims are queued.
     pub(super) queues: bool,
-    /// The sessions, if sessions carry the leases.
-    pub(super) sessions: Option<Sessions<Memory>>,
 }
 
 impl Memory {

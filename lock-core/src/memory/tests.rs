@@ -13,8 +13,8 @@ fn tasks() -> usize {
 }
 
 fn sessions(store: &MemoryStore) -> usize {
-    let now = store.0.clock.now();
-    locked(&store.0.state).sessions.values().filter(|until| **until > now).count()
+    let now = store.memory.clock.now();
+    locked(&store.memory.state).sessions.values().filter(|until| **until > now).count()
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,6 +1,7 @@
 //! The API as an ordinary tokio application uses it: spawned, nested, cancelled and shut down.
 
 mod call_forms;
+mod clients;
 mod completion;
 mod deferred;
 mod future_size;

@@ -28,6 +28,11 @@ use crate::types::{
 /// also being confirmed, so for sessions a lost reply behaves like a call that never arrived.
 pub struct Faulty {
     store: Arc<dyn LockStore>,
+    shared: Arc<Shared>,
+}
+
+/// The state that the wrappers from [`Faulty::around`] have in common.
+struct Shared {
     plan: Mutex<Plan>,
     requested: Mutex<RequestedClaims>,
     late_calls: LateCalls,
@@ -45,12 +50,13 @@ impl Faulty {
     }
 
     fn with(store: Arc<dyn LockStore>, plan: Plan) -> Arc<Faulty> {
-        Arc::new(Faulty {
-            store,
-            plan: Mutex::new(plan),
-            requested: Mutex::default(),
-            late_calls: LateCalls::default(),
-        })
+        let shared = Shared { plan: Mutex::new(plan), requested: Mutex::default(), late_calls: LateCalls::default() };
+        Arc::new(Faulty { store, shared: Arc::new(shared) })
+    }
+
+    /// Wraps another client of the same data. Both wrappers follow one plan, and count their calls together.
+    pub(super) fn around(&self, store: Arc<dyn LockStore>) -> Arc<Faulty> {
+        Arc::new(Faulty { store, shared: self.shared.clone() })
     }
 
     /// Disturbs the next calls of this kind, in this order.
@@ -85,9 +91,11 @@ impl Faulty {
         let mut lost = 0;
         for space in [Space::Locks, Space::Permits] {
             for by in self.store.inspect(name, space).await?.into_iter().filter(|by| !by.vacant) {
-                let claim = by.holder.and_then(|holder| locked(&self.requested).of(holder));
+                let claim = by.holder.and_then(|holder| locked(&self.shared.requested).of(holder));
                 // End the validity before the store can grant the name to another holder.
-                claim.into_iter().for_each(|claim| claim.lose(why));
+                if let Some(claim) = claim {
+                    claim.lose(why);
+                }
                 self.store.break_lock(name, &by, BreakMode::Now).await?;
                 lost += 1;
             }
@@ -106,11 +114,11 @@ impl Faulty {
     ///
     /// This method is cancel safe.
     pub async fn late_calls_end(&self) {
-        self.late_calls.end().await;
+        self.shared.late_calls.end().await;
     }
 
     fn plan(&self) -> MutexGuard<'_, Plan> {
-        locked(&self.plan)
+        locked(&self.shared.plan)
     }
 
     async fn disturb<T, F>(&self, kind: Call, call: impl Fn() -> F + Send) -> Result<T>
@@ -136,12 +144,12 @@ impl Faulty {
             }
             Disturbance::Hang => pending().await,
             Disturbance::ApplyLate(time) => {
-                self.late_calls.spawn_after(time, call());
+                self.shared.late_calls.spawn_after(time, call());
                 Err(lost_reply())
             }
             Disturbance::ApplyTwice(time) => {
                 let reply = call().await;
-                self.late_calls.spawn_after(time, call());
+                self.shared.late_calls.spawn_after(time, call());
                 reply
             }
         }
@@ -163,7 +171,7 @@ impl Faulty {
     fn spawn_renewal(&self, time: Duration, batch: &RenewalBatch) {
         if let Some(copy) = Faulty::copy(batch) {
             let store = self.store.clone();
-            self.late_calls.spawn_after(time, async move { store.renew(&copy).await });
+            self.shared.late_calls.spawn_after(time, async move { store.renew(&copy).await });
         }
     }
 }
@@ -189,7 +197,7 @@ impl LockStore for Faulty {
     }
 
     async fn request(&self, claim: &Claim) -> Result<Attempt> {
-        locked(&self.requested).add(claim);
+        locked(&self.shared.requested).add(claim);
         self.disturb(Call::Request, || {
             let (store, claim) = (self.store.clone(), claim.clone());
             async move { store.request(&claim).await }
@@ -213,7 +221,9 @@ impl LockStore for Faulty {
                 Some((copy, renewed)) => {
                     sleep(time).await;
                     for (entry, copied) in batch.iter().zip(&copy) {
-                        copied.outcome().into_iter().for_each(|answer| entry.answer(answer));
+                        if let Some(answer) = copied.outcome() {
+                            entry.answer(answer);
+                        }
                     }
                     renewed
                 }
