@@ -74,7 +74,7 @@ async fn question_mark_in_the_work_compiles_with_a_return_type() {
     let number = lock.run(async |_| -> Result<u32, ParseIntError> { Ok("6".parse::<u32>()? + 1) }).await;
     assert_eq!(number.unwrap(), Ok(7));
     let number =
-        lock.run::<io::Result<u32>, _>(async |guard| guard.check().map_err(Error::from).map(|()| Ok(7))?).await;
+        lock.run::<_, io::Result<u32>, _>(async |guard| guard.check().map_err(Error::from).map(|()| Ok(7))?).await;
     assert_eq!(number.unwrap().unwrap(), 7);
 }
 
@@ -88,6 +88,73 @@ async fn run_owned_takes_plain_and_async_closures() {
     let mut count = 0;
     lock.run_owned(async |_| count += work().await).await.unwrap();
     assert_eq!(count, 7);
+}
+
+/// Calls one form of `run` on a temporary lock, in `spawn`, `select!` and `map`. `$call` uses `$name`.
+macro_rules! check_temporary_lock {
+    ($expected:expr, |$name:ident| $call:expr) => {{
+        let $name = "a";
+        assert_eq!(tokio::spawn($call).await.unwrap().unwrap(), $expected);
+        tokio::select! {
+            ended = $call => assert_eq!(ended.unwrap(), $expected),
+            () = pending() => unreachable!(),
+        }
+        for ended in join_all(["b", "c"].map(|$name| $call)).await {
+            assert_eq!(ended.unwrap(), $expected);
+        }
+    }};
+}
+
+/// Checks the waiting and the skipping form of one primitive.
+macro_rules! check_temporary_primitive {
+    (|$name:ident| $primitive:expr, $run:ident, $or_skip:ident) => {
+        check_temporary_lock!(7, |$name| $primitive.$run(async |_| work().await));
+        check_temporary_lock!(MaybeRan::Ran(7), |$name| $primitive.$or_skip(async |_| work().await));
+    };
+}
+
+#[tokio::test]
+async fn run_does_not_borrow_its_lock() {
+    let (locks, _) = processes();
+    check_temporary_primitive!(|name| locks.lock(name), run, run_or_skip);
+    check_temporary_primitive!(|name| locks.rw_lock(name), run_read, run_read_or_skip);
+    check_temporary_primitive!(|name| locks.rw_lock(name), run_write, run_write_or_skip);
+}
+
+#[tokio::test]
+async fn run_does_not_borrow_its_semaphore_or_set() {
+    let (locks, _) = processes();
+    check_temporary_primitive!(|name| locks.semaphore(name, 2), run, run_or_skip);
+    check_temporary_lock!(7, |name| locks.semaphore(name, 2).run_many(2, async |_| work().await));
+    check_temporary_primitive!(|name| locks.all([name]), run, run_or_skip);
+    check_temporary_primitive!(|name| locks.any_of([name]), run, run_or_skip);
+}
+
+#[tokio::test]
+async fn reentrant_run_does_not_borrow_its_lock() {
+    let (locks, _) = processes();
+    check_temporary_primitive!(|name| locks.lock(name).reentrant(), run, run_or_skip);
+    check_temporary_primitive!(|name| locks.rw_lock(name).reentrant(), run_read, run_read_or_skip);
+    check_temporary_primitive!(|name| locks.rw_lock(name).reentrant(), run_write, run_write_or_skip);
+}
+
+#[tokio::test]
+async fn lead_does_not_borrow_its_election() {
+    let (locks, _) = processes();
+    check_temporary_lock!(7, |name| locks.election(name).lead("me", |_| work()));
+    check_temporary_lock!(7, |name| locks.election(name).lead_with("me", async move |_| work().await));
+}
+
+#[tokio::test(start_paused = true)]
+async fn spawned_run_keeps_its_lock_after_the_last_handle_is_dropped() {
+    let (here, there) = processes();
+    let task = tokio::spawn(here.lock("a").ttl(SECOND).run(async |guard| {
+        tokio::time::sleep(10 * SECOND).await;
+        guard.is_valid()
+    }));
+    drop(here);
+    assert!(task.await.unwrap().unwrap());
+    assert!(is_free(&there, "a").await);
 }
 
 #[tokio::test]

@@ -199,7 +199,7 @@ impl<G: Guard> AnyOf<G> {
     }
 
     /// Acquires one of the locks without waiting. It searches as [`acquire`](AnyOf::acquire) does, but skips the names
-    /// that a read shows as held. Returns `None` if all are held.
+    /// that a read shows as held. Returns `None` if all are held. The future owns its data and can be spawned.
     ///
     /// # Errors
     ///
@@ -208,7 +208,11 @@ impl<G: Guard> AnyOf<G> {
     /// # Cancel safety
     ///
     /// As [`Lock::acquire`].
-    pub async fn try_acquire(&self) -> Result<Option<G>> {
+    pub fn try_acquire(&self) -> impl Future<Output = Result<Option<G>>> + Send + 'static + use<G> {
+        self.clone().try_each()
+    }
+
+    async fn try_each(self) -> Result<Option<G>> {
         let mut refusal = Ok(());
         let locks = self.search_order()?;
         let mut lookahead = Lookahead::new(&locks);

@@ -170,7 +170,8 @@ impl<G: Guard> Election<G> {
     ///
     /// An error of `work` is its output, and so ends the candidacy. [`repeat`](Election::repeat) campaigns again instead.
     ///
-    /// `work` is called once per term, so it must clone whatever its future takes ownership of.
+    /// `work` is called once per term, so it must clone whatever its future takes ownership of. The returned future does
+    /// not borrow `self`, so it fits `tokio::spawn` and `select!`.
     ///
     /// ```
     /// # use lock_core as leasehold;
@@ -195,19 +196,17 @@ impl<G: Guard> Election<G> {
     ///
     /// Dropping the future drops `work` and resigns in the background. As with [`Lock::run`](crate::Lock::run),
     /// that does not stop blocking work, tasks, processes or requests that `work` has started.
-    pub fn lead<W: Future, M>(
-        &self,
-        value: impl AsRef<[u8]>,
-        work: impl FnMut(Arc<Leader<G>>) -> W,
-    ) -> impl Future<Output = Result<W::Output>>
+    pub fn lead<V, F, W, M>(&self, value: V, work: F) -> impl Future<Output = Result<W::Output>> + use<G, V, F, W, M>
     where
+        V: AsRef<[u8]>,
+        F: FnMut(Arc<Leader<G>>) -> W,
+        W: Future,
         W::Output: AwaitTheWorkInsideTheClosure<M>,
     {
-        self.lead_owned(value.as_ref().to_vec(), work)
+        self.lead_owned(value, work)
     }
 
-    /// Like [`lead`](Election::lead), but the future does not borrow `self`, so it fits `tokio::spawn` and
-    /// `select!`.
+    /// The same as [`lead`](Election::lead).
     ///
     /// ```
     /// # use lock_core as leasehold;
@@ -271,21 +270,20 @@ impl<G: Guard> Election<G> {
     /// # Cancel safety
     ///
     /// As [`lead`](Election::lead).
-    pub fn lead_with<T, M>(
-        &self,
-        value: impl AsRef<[u8]>,
-        work: impl AsyncFnMut(&Leader<G>) -> T,
-    ) -> impl Future<Output = Result<T>>
+    pub fn lead_with<V, F, T, M>(&self, value: V, work: F) -> impl Future<Output = Result<T>> + use<G, V, F, T, M>
     where
+        V: AsRef<[u8]>,
+        F: AsyncFnMut(&Leader<G>) -> T,
         T: AwaitTheWorkInsideTheClosure<M>,
     {
+        let election = self.clone();
         let value = value.as_ref().to_vec();
         let mut work = Box::new(work);
         async move {
-            let candidate = self.owner.candidates().enter();
+            let candidate = election.owner.candidates().enter();
             loop {
-                let term = SharedGuard::new(self.win(&candidate, &value).await?);
-                let ended = self.serve(&candidate, &term.0, pin!((*work)(&term.0))).await;
+                let term = SharedGuard::new(election.win(&candidate, &value).await?);
+                let ended = election.serve(&candidate, &term.0, pin!((*work)(&term.0))).await;
                 if let TermEnd::Final(result) = ended {
                     let resigned = term.0.lease().release_in_place(ReleaseWait::FirstAttempt).await;
                     return output_unless_lost(result?, resigned);

@@ -35,13 +35,13 @@ description! {
     ///
     /// # Forms of `run`
     ///
-    /// Each of these acquires the lock, runs your work and releases the lock.
+    /// Each of these acquires the lock, runs your work and releases the lock. None of their futures borrows the `Lock`.
     ///
     /// | Method | Use it for | If the lock is held | If the lease is lost, or the future dropped |
     /// |---|---|---|---|
     /// | [`run`](Lock::run) | Work that stops when its future is dropped | Waits | The work is dropped. |
     /// | [`run_or_skip`](Lock::run_or_skip) | Work that another holder makes unnecessary | Skips the work | The work is dropped. |
-    /// | [`run_owned`](Lock::run_owned) | A future for `tokio::spawn` or `select!` | Waits | The work is dropped. |
+    /// | [`run_owned`](Lock::run_owned) | A plain closure, or work that shares its guard with other tasks | Waits | The work is dropped. |
     /// | [`run_to_completion`](Lock::run_to_completion) | File I/O, `spawn_blocking`, child processes and calls to other services | Waits | The work continues in its own task. |
     Lock
 }

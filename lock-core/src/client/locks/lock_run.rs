@@ -29,8 +29,8 @@ impl<G: Guard> Lock<G> {
     /// ```
     ///
     /// `work` must be an async closure: write `async |_| work().await`, not `|_| work()`. If it uses `?`, state
-    /// its return type, as in `async |_| -> io::Result<u32> { .. }`. To pass the future directly to
-    /// `tokio::spawn` or `select!`, use [`run_owned`](Lock::run_owned).
+    /// its return type, as in `async |_| -> io::Result<u32> { .. }`. The future does not borrow `self`, so it can be
+    /// passed directly to `tokio::spawn` or `select!`.
     ///
     /// The output must not be a future, or `Ok` of one, because that would run after the release. The compiler then asks
     /// for type annotations, and names `AwaitTheWorkInsideTheClosure`. Move the `.await` into the closure. To return a
@@ -57,11 +57,13 @@ impl<G: Guard> Lock<G> {
     /// **Dropping `work` does not stop what it has started.** `spawn_blocking`, `tokio::fs`, spawned tasks, child
     /// processes and requests in flight continue beside the next holder. Use
     /// [`run_to_completion`](Lock::run_to_completion) for such work.
-    pub fn run<T, M>(&self, work: impl AsyncFnOnce(&G) -> T) -> impl Future<Output = Result<T>>
+    pub fn run<F, T, M>(&self, work: F) -> impl Future<Output = Result<T>> + use<G, F, T, M>
     where
+        F: AsyncFnOnce(&G) -> T,
         T: AwaitTheWorkInsideTheClosure<M>,
     {
-        scoped::run(|| self.acquire(), Box::new(work))
+        let lock = self.clone();
+        scoped::run(move || lock.acquire(), Box::new(work))
     }
 
     /// Acquires the lock, and runs `work` in a tokio task that holds it until the work has ended.
@@ -70,9 +72,8 @@ impl<G: Guard> Lock<G> {
     /// calls to other services. The work must await whatever it starts. It is not cancelled if the lease is
     /// lost, so it should [check](crate::Validity::check) the guard between steps, and fence its writes.
     ///
-    /// The future does not borrow `self`. [`Locks::shutdown`](crate::Locks::shutdown) waits for the task during its
-    /// grace period. If the runtime shuts down first, blocking work may still be running, so the lock is renewed until
-    /// the handle is closed or the process exits.
+    /// [`Locks::shutdown`](crate::Locks::shutdown) waits for the task during its grace period. If the runtime shuts down
+    /// first, blocking work may still be running, so the lock is renewed until the handle is closed or the process exits.
     ///
     /// ```
     /// # use lock_core as leasehold;
@@ -126,15 +127,17 @@ impl<G: Guard> Lock<G> {
     /// # Cancel safety
     ///
     /// As [`run`](Lock::run).
-    pub fn run_or_skip<T, M>(&self, work: impl AsyncFnOnce(&G) -> T) -> impl Future<Output = Result<MaybeRan<T>>>
+    pub fn run_or_skip<F, T, M>(&self, work: F) -> impl Future<Output = Result<MaybeRan<T>>> + use<G, F, T, M>
     where
+        F: AsyncFnOnce(&G) -> T,
         T: AwaitTheWorkInsideTheClosure<M>,
     {
-        scoped::run_or_skip(|| self.try_acquire(), Box::new(work))
+        let lock = self.clone();
+        scoped::run_or_skip(move || lock.try_acquire(), Box::new(work))
     }
 
-    /// Like [`run`](Lock::run), but the future does not borrow `self`, so it fits `tokio::spawn`, `select!` and
-    /// iterator adapters. `work` is an async closure or a closure that returns a future.
+    /// Like [`run`](Lock::run), but passes the guard in an `Arc`, which the work can move into another task. `work` is an
+    /// async closure or a closure that returns a future.
     ///
     /// The guard is released when the work ends, even if a clone of the `Arc` remains.
     ///

@@ -1,6 +1,6 @@
 //! [`Reentrant`]: the forms of `run` that work can call for a name that it holds.
 
-use std::mem;
+use std::mem::DropGuard;
 use std::pin::pin;
 
 use super::acquisition::Acquisition;
@@ -75,7 +75,11 @@ use crate::types::{Result, Share};
 /// - A fence is not reentrant: inner work that enters it waits for a [`Pass`](crate::Pass) that its caller holds.
 /// - Two re-entries that nest two names in opposite orders deadlock, as with any mutex.
 /// - A job that rayon steals while blocking work waits runs on that work's thread, and so can re-enter its locks.
-/// - If a re-entry is moved to another thread, the enclosing work does not wait for a poll that is under way there.
+/// - If a re-entry is moved to another thread, the enclosing work does not wait for a poll that is under way there. The
+///   re-entry stops only at its next `.await`, which can be after the release.
+/// - Async work can be re-entered only while it is polled. That excludes the destructors of cancelled work, and the
+///   closure of `lead` before it returns its future. A blocking reentrant call there waits for its own lock, so pass the
+///   guard instead.
 #[derive(Clone, Debug)]
 #[must_use = "this acquires nothing until one of its methods runs"]
 pub struct Reentrant<L>(pub(crate) L);
@@ -114,20 +118,22 @@ impl<G: Guard> Reentrant<Lock<G>> {
     /// # Cancel safety
     ///
     /// As [`Lock::run`]. Dropping a re-entry drops `work` and ends its turn, and the lock stays held.
-    pub fn run<T, M>(&self, work: impl AsyncFnOnce(&G) -> T) -> impl Future<Output = Result<T>>
+    pub fn run<F, T, M>(&self, work: F) -> impl Future<Output = Result<T>> + use<G, F, T, M>
     where
+        F: AsyncFnOnce(&G) -> T,
         T: AwaitTheWorkInsideTheClosure<M>,
     {
-        run(self.0.acquisition(Share::Lock), Box::new(work))
+        run(self.0.clone(), |lock| lock.acquisition(Share::Lock), Box::new(work))
     }
 
     /// Like [`run`](Reentrant::run), with the same errors and cancel safety, but skips the work instead of waiting for
     /// the lock or for a turn.
-    pub fn run_or_skip<T, M>(&self, work: impl AsyncFnOnce(&G) -> T) -> impl Future<Output = Result<MaybeRan<T>>>
+    pub fn run_or_skip<F, T, M>(&self, work: F) -> impl Future<Output = Result<MaybeRan<T>>> + use<G, F, T, M>
     where
+        F: AsyncFnOnce(&G) -> T,
         T: AwaitTheWorkInsideTheClosure<M>,
     {
-        run_or_skip(self.0.acquisition(Share::Lock), Box::new(work))
+        run_or_skip(self.0.clone(), |lock| lock.acquisition(Share::Lock), Box::new(work))
     }
 
     #[cfg(feature = "blocking")]
@@ -139,39 +145,40 @@ impl<G: Guard> Reentrant<Lock<G>> {
 impl<G: Guard> Reentrant<RwLock<G>> {
     /// Runs `work` as a reader under the enclosing work's lease, or else like [`RwLock::run_read`]. See
     /// [`run`](Reentrant::run) for errors and cancel safety.
-    pub fn run_read<T, M>(&self, work: impl AsyncFnOnce(&G::Read) -> T) -> impl Future<Output = Result<T>>
+    pub fn run_read<F, T, M>(&self, work: F) -> impl Future<Output = Result<T>> + use<G, F, T, M>
     where
+        F: AsyncFnOnce(&G::Read) -> T,
         T: AwaitTheWorkInsideTheClosure<M>,
     {
-        run(self.0.acquisition(Share::Read), Box::new(work))
+        run(self.0.clone(), |lock| lock.acquisition(Share::Read), Box::new(work))
     }
 
     /// Like [`run_read`](Reentrant::run_read), but skips the work instead of waiting for the lock or for a turn.
-    pub fn run_read_or_skip<T, M>(
-        &self,
-        work: impl AsyncFnOnce(&G::Read) -> T,
-    ) -> impl Future<Output = Result<MaybeRan<T>>>
+    pub fn run_read_or_skip<F, T, M>(&self, work: F) -> impl Future<Output = Result<MaybeRan<T>>> + use<G, F, T, M>
     where
+        F: AsyncFnOnce(&G::Read) -> T,
         T: AwaitTheWorkInsideTheClosure<M>,
     {
-        run_or_skip(self.0.acquisition(Share::Read), Box::new(work))
+        run_or_skip(self.0.clone(), |lock| lock.acquisition(Share::Read), Box::new(work))
     }
 
     /// Runs `work` as a writer under the enclosing work's lease, or else like [`RwLock::run_write`]. See
     /// [`run`](Reentrant::run) for errors and cancel safety.
-    pub fn run_write<T, M>(&self, work: impl AsyncFnOnce(&G) -> T) -> impl Future<Output = Result<T>>
+    pub fn run_write<F, T, M>(&self, work: F) -> impl Future<Output = Result<T>> + use<G, F, T, M>
     where
+        F: AsyncFnOnce(&G) -> T,
         T: AwaitTheWorkInsideTheClosure<M>,
     {
-        run(self.0.acquisition(Share::Write), Box::new(work))
+        run(self.0.clone(), |lock| lock.acquisition(Share::Write), Box::new(work))
     }
 
     /// Like [`run_write`](Reentrant::run_write), but skips the work instead of waiting for the lock or for a turn.
-    pub fn run_write_or_skip<T, M>(&self, work: impl AsyncFnOnce(&G) -> T) -> impl Future<Output = Result<MaybeRan<T>>>
+    pub fn run_write_or_skip<F, T, M>(&self, work: F) -> impl Future<Output = Result<MaybeRan<T>>> + use<G, F, T, M>
     where
+        F: AsyncFnOnce(&G) -> T,
         T: AwaitTheWorkInsideTheClosure<M>,
     {
-        run_or_skip(self.0.acquisition(Share::Write), Box::new(work))
+        run_or_skip(self.0.clone(), |lock| lock.acquisition(Share::Write), Box::new(work))
     }
 
     #[cfg(feature = "blocking")]
@@ -180,7 +187,11 @@ impl<G: Guard> Reentrant<RwLock<G>> {
     }
 }
 
-async fn run<H: Held, T>(wanted: Acquisition<'_>, work: Box<impl AsyncFnOnce(&H) -> T>) -> Result<T> {
+/// Returns the request for a lock. The future that owns the lock calls it, because the request borrows the lock.
+type RequestOf<L> = fn(&L) -> Acquisition<'_>;
+
+async fn run<L, H: Held, T>(lock: L, request_of: RequestOf<L>, work: Box<impl AsyncFnOnce(&H) -> T>) -> Result<T> {
+    let wanted = request_of(&lock);
     let Some(reentry) = Reentry::find(&wanted)? else {
         let guard = wanted.acquire::<H>().await?;
         return run_and_release(guard, work).await;
@@ -189,7 +200,12 @@ async fn run<H: Held, T>(wanted: Acquisition<'_>, work: Box<impl AsyncFnOnce(&H)
     run_in_turn(&turn, work).await
 }
 
-async fn run_or_skip<H: Held, T>(wanted: Acquisition<'_>, work: Box<impl AsyncFnOnce(&H) -> T>) -> Result<MaybeRan<T>> {
+async fn run_or_skip<L, H: Held, T>(
+    lock: L,
+    request_of: RequestOf<L>,
+    work: Box<impl AsyncFnOnce(&H) -> T>,
+) -> Result<MaybeRan<T>> {
+    let wanted = request_of(&lock);
     let Some(reentry) = Reentry::find(&wanted)? else {
         let Some(guard) = wanted.try_acquire::<H>().await? else { return Ok(MaybeRan::Skipped) };
         return run_and_release(guard, work).await.map(MaybeRan::Ran);
@@ -203,21 +219,13 @@ async fn run_in_turn<H: Held, T>(turn: &Turn<'_>, work: Box<impl AsyncFnOnce(&H)
     let guard = H::of(turn.lease())?;
     let leases = guard.leases();
     let watched_work = pin!(async {
-        let unfinished = Unfinished(guard.lease());
+        // Work that is cancelled half-way must keep the abandonment mark. Otherwise the enclosing work would return, and
+        // its release would remove the mark.
+        let unfinished = DropGuard::new(guard.lease(), HeldLease::mark_abandoned);
         let output = (*work)(&guard).await;
-        mem::forget(unfinished);
+        DropGuard::dismiss(unfinished);
         output
     });
     let ended = leases.run(turn.begin(), watched_work).await;
     conclude(ended, Ok(()))?.discard_if_lost()
-}
-
-/// Keeps the abandonment mark if a re-entry's work is cancelled half-way. Otherwise the enclosing work would return, and
-/// its release would remove the mark.
-struct Unfinished<'a>(&'a HeldLease);
-
-impl Drop for Unfinished<'_> {
-    fn drop(&mut self) {
-        self.0.mark_abandoned();
-    }
 }

@@ -1,6 +1,7 @@
 //! The forms of `run`, for every kind of lock: acquire, run the work, and await the release on every path.
 //!
-//! The work's future is stored once, and its closure is boxed, so wrapping work adds a constant to its size.
+//! The work's future is stored once, and its closure is boxed, so wrapping work adds a constant to its size. Each future
+//! owns a clone of its lock, so that it can outlive a temporary such as `locks.lock("a")`.
 
 use std::panic::resume_unwind;
 use std::pin::pin;
@@ -116,26 +117,30 @@ macro_rules! run_methods {
     ) => {
         #[doc = concat!("Runs `work` while holding ", $what, ". See [`Lock::run`](crate::Lock::run) for errors and")]
         /// cancel safety.
-        pub fn $run<T, M>(&self, work: impl AsyncFnOnce(&$guard) -> T) -> impl Future<Output = crate::Result<T>>
+        pub fn $run<F, T, M>(&self, work: F) -> impl Future<Output = crate::Result<T>> + use<G, F, T, M>
         where
+            F: AsyncFnOnce(&$guard) -> T,
             T: crate::client::locks::AwaitTheWorkInsideTheClosure<M>,
         {
-            crate::client::locks::scoped::run(|| self.$acquire(), Box::new(work))
+            let this = self.clone();
+            crate::client::locks::scoped::run(move || this.$acquire(), Box::new(work))
         }
 
         #[doc = concat!("Runs `work` while holding ", $what, ", or skips it instead of waiting. See")]
         /// [`Lock::run_or_skip`](crate::Lock::run_or_skip) for errors and cancel safety.
-        pub fn $run_or_skip<T, M>(
+        pub fn $run_or_skip<F, T, M>(
             &self,
-            work: impl AsyncFnOnce(&$guard) -> T,
-        ) -> impl Future<Output = crate::Result<crate::client::locks::MaybeRan<T>>>
+            work: F,
+        ) -> impl Future<Output = crate::Result<crate::client::locks::MaybeRan<T>>> + use<G, F, T, M>
         where
+            F: AsyncFnOnce(&$guard) -> T,
             T: crate::client::locks::AwaitTheWorkInsideTheClosure<M>,
         {
-            crate::client::locks::scoped::run_or_skip(|| self.$try_acquire(), Box::new(work))
+            let this = self.clone();
+            crate::client::locks::scoped::run_or_skip(move || this.$try_acquire(), Box::new(work))
         }
 
-        #[doc = concat!("Runs `work` while holding ", $what, ", in a future that does not borrow `self`. See")]
+        #[doc = concat!("Runs `work` while holding ", $what, ", and passes it the guard in an `Arc`. See")]
         /// [`Lock::run_owned`](crate::Lock::run_owned) for errors and cancel safety.
         pub fn $run_owned<F, W, M>(&self, work: F) -> impl Future<Output = crate::Result<W::Output>> + use<G, F, W, M>
         where

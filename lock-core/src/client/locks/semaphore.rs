@@ -45,15 +45,13 @@ impl<G: Guard> Semaphore<G> {
 
     /// Runs `work` while holding `count` permits. See [`acquire_many`](Semaphore::acquire_many) and
     /// [`Lock::run`](crate::Lock::run) for errors and cancel safety.
-    pub fn run_many<T, M>(
-        &self,
-        count: u32,
-        work: impl AsyncFnOnce(&MultiGuard<G::Permit>) -> T,
-    ) -> impl Future<Output = Result<T>>
+    pub fn run_many<F, T, M>(&self, count: u32, work: F) -> impl Future<Output = Result<T>> + use<G, F, T, M>
     where
+        F: AsyncFnOnce(&MultiGuard<G::Permit>) -> T,
         T: AwaitTheWorkInsideTheClosure<M>,
     {
-        scoped::run(move || self.acquire_many(count), Box::new(work))
+        let semaphore = self.clone();
+        scoped::run(move || semaphore.acquire_many(count), Box::new(work))
     }
 }
 
@@ -103,9 +101,6 @@ impl<G: Guard> Semaphore<G> {
     /// than they are, but is not starved.
     /// The turn is a permit of the semaphore `NAME.leasehold-gate`, which listings and metrics leave out.
     ///
-    /// Simultaneous callers that do not fit together can each get a part of the free permits. They release it, and take
-    /// turns. If those releases take several round trips and outlast the wait limit, all of the callers can fail.
-    ///
     /// Each permit is a lease in the store, so keep `count` in the tens rather than counting bytes.
     ///
     /// ```
@@ -118,6 +113,26 @@ impl<G: Guard> Semaphore<G> {
     /// build.release().await
     /// # }
     /// ```
+    ///
+    /// # Limits
+    ///
+    /// - **Simultaneous calls that do not fit together** can each get a part of the free permits. They release those and
+    ///   then take turns, so allow several round trips in [`wait`](Semaphore::wait). Otherwise all of them can fail. A try
+    ///   can be refused while they hold those permits.
+    /// - **Waiting calls are served one at a time**, in about three round trips each. After a burst, a call may therefore
+    ///   get free permits only with its last try. If the first waiter has crashed or is no longer polled, the others can
+    ///   wait for its TTL or its next poll. Set a `wait` to limit that delay.
+    /// - **A new call may not try at once while another waits.** On a store without a queue, it only waits for its turn. On
+    ///   Consul, it tries at the end of its `wait`, if the earlier waiters have gone. Elsewhere, it lets an *overdue* waiter
+    ///   go first, which is one that has waited for half a second: `acquire_many` delays its try by up to a quarter of a
+    ///   second, and `try_acquire_many` does not pass that waiter. etcd and ZooKeeper record no waiting time, so a `Locks`
+    ///   that calls less than twice a second treats every waiter as overdue. Allow for these delays in `wait`.
+    /// - **Turns are uneven.** If the store needs more than a quarter of a second to serve a waiter, a worker that has just
+    ///   released its permits often takes them back, while another times out. The stores grant permits singly, so a strict
+    ///   order would make every call wait for its turn, even when permits are free. A distant PostgreSQL is that slow with
+    ///   its default single connection, so add `connections=8` to the URL. Elsewhere, use a longer `wait` or fewer workers.
+    /// - **On Consul, processes race each other**, so allow a minute in `wait` if dozens of them call at once. Within one
+    ///   process, a few seconds are enough.
     ///
     /// # Errors
     ///
@@ -140,11 +155,13 @@ impl<G: Guard> Semaphore<G> {
     ///
     /// It never waits for a permit. It lets concurrent calls for several permits finish first, for at most the call
     /// timeout, if one of them has waited for half a second, if it got only a part of its permits, or if it wants more
-    /// than half of all. On Consul it always does.
+    /// than half of all. On Consul it always does, because processes would otherwise each take a part of the permits, and
+    /// time out together. Each try takes about fifteen round trips there, so use `acquire_many` for a burst.
     ///
     /// # Errors
     ///
     /// As [`acquire_many`](Semaphore::acquire_many), without [`Contended`](crate::ErrorKind::Contended).
+    /// [`TimedOut`](crate::ErrorKind::TimedOut) if the permits are free, but those calls outlast the call timeout.
     ///
     /// # Cancel safety
     ///
