@@ -56,8 +56,30 @@ async fn call_that_does_not_wait_passes_no_overdue_waiter() {
         let _gate = block_gate(&store, waited).await;
         let semaphore = connect(&store).semaphore("a", 100).wait(Duration::ZERO);
         assert_eq!(semaphore.acquire_many(10).await.is_ok(), is_served);
-        assert_eq!(semaphore.try_acquire_many(10).await.unwrap().is_some(), is_served);
+        match semaphore.try_acquire_many(10).await {
+            Ok(permits) => assert!(is_served && permits.is_some()),
+            Err(error) => assert!(!is_served && error.kind() == ErrorKind::TimedOut, "{error}"),
+        }
     }
+}
+
+/// A call for more than half of the permits never tries without the gate.
+#[tokio::test(start_paused = true)]
+async fn call_that_gets_no_turn_does_not_report_free_permits_as_held() {
+    let store = distant_store();
+    let _gate = block_gate(&store, SECOND / 10).await;
+    let semaphore = connect(&store).semaphore("a", 4).wait(SECOND);
+
+    let error = semaphore.try_acquire_many(3).await.unwrap_err();
+    assert_eq!((error.kind(), error.may_have_taken_effect()), (ErrorKind::TimedOut, false));
+    assert!(error.is_retryable() && error.to_string().contains("are free"), "{error}");
+
+    let error = semaphore.acquire_many(3).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Contended);
+    assert!(error.to_string().contains("other calls for several permits were ahead"), "{error}");
+
+    let _others = [semaphore.acquire().await.unwrap(), semaphore.acquire().await.unwrap()];
+    assert!(semaphore.try_acquire_many(3).await.unwrap().is_none());
 }
 
 #[tokio::test(start_paused = true)]

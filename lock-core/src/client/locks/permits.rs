@@ -8,6 +8,9 @@
 //! The gate serves one caller at a time, in about three round trips, so a call also tries without it. That try can pass
 //! the gate's waiters, so [overdue](super::overdue) ones get a head start; see [`UngatedTry`]. A call that is still
 //! waiting for the gate at its limit makes a last try, because permits may have been freed since its first.
+//!
+//! A call holds its first permits while it waits for the rest. If the store is silent for most of the TTL meanwhile, the
+//! work can start with a nearly expired lease, and be cancelled. The same holds for [`AllOf`](super::AllOf).
 
 use std::future::{pending, poll_fn};
 use std::num::NonZeroU32;
@@ -235,7 +238,8 @@ impl Permits {
             // The gate is released in the background, because the store may not be answering.
             () = must_restart => return Ok(None),
         };
-        // Awaited, so that the process may exit as soon as it has released the permits.
+        // Awaited, so that the process may exit as soon as it has released the permits. If the call is cancelled here and
+        // the store misses this release, the next call can wait for about two call timeouts, although permits are free.
         let _ = gate.leases().release(ReleaseWait::FirstAttempt).await;
         match collected {
             Some(permits) if permits.is_valid() => Ok(Some(permits)),
@@ -306,7 +310,8 @@ impl Permits {
         Ok(MultiGuard::join(granted.into_iter().flatten()))
     }
 
-    /// Continues during a shutdown's grace period, in which running work may still acquire.
+    /// Continues during a shutdown's grace period, in which running work may still acquire. So if the store is silent,
+    /// a call that starts then fails with `TimedOut` instead of `Closed`.
     async fn until_closed<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {
         let engine = self.owner.engine();
         tokio::select! {
@@ -421,10 +426,15 @@ impl Permits {
         let options = self.gate_options();
         let step = started.step(options.wait, Role::Part);
         let acquired = self.acquisition(&gate_of(&self.name), GATE, &options).acquire_as(step);
-        acquired.await.map(Some).map_err(|error| self.explain(error))
+        match acquired.await {
+            Ok(gate) => Ok(Some(gate)),
+            Err(error) if is_busy(&error) => Err(self.got_no_turn(error.held_by().cloned())),
+            Err(error) => Err(error),
+        }
     }
 
-    /// Takes the gate, unless too few permits are free. While enough are, its holder needs only a few round trips.
+    /// Takes the gate. Returns `None` if too few permits are free. While enough are, the gate's holder needs only a few
+    /// round trips, so this retries for one call timeout.
     async fn try_gate(&self) -> Result<Option<Permit>> {
         let engine = self.owner.engine();
         let until = engine.clock.now().after(engine.call_timeout);
@@ -435,10 +445,18 @@ impl Permits {
             if let Some(gate) = tried.await? {
                 return Ok(Some(gate));
             }
-            let has_room = self.has_room().await?;
-            let retry_at = engine.clock.now().after(backoff.next_jittered());
-            if !has_room || retry_at > until {
+            if !self.has_room().await? {
                 return Ok(None);
+            }
+            let retry_at = engine.clock.now().after(backoff.next_jittered());
+            if retry_at > until {
+                // `None` would say that the permits are held, and the caller would skip its work for a false reason.
+                let text = format!(
+                    "{} permits of \"{}\" are free, but other calls for several permits were ahead for {:?}; try again, \
+                     or wait with acquire_many",
+                    self.count, self.name, engine.call_timeout
+                );
+                return Err(Error::refused(ErrorKind::TimedOut, text));
             }
             engine.clock.sleep_until(retry_at).await;
         }
@@ -472,7 +490,7 @@ impl Permits {
         permits
     }
 
-    /// Reports the end of a wait in terms of the whole request, and not of the gate or one permit.
+    /// Reports the end of a wait in terms of the whole request, and not of one permit.
     fn explain(&self, error: Error) -> Error {
         if !is_busy(&error) {
             return error;
@@ -483,6 +501,16 @@ impl Permits {
     fn contended(&self, by: Option<HeldBy>) -> Error {
         let limit = self.options.wait.unwrap_or_default();
         Error::contended(format!("{} permits of \"{}\" were not free within {limit:?}", self.count, self.name), by)
+    }
+
+    /// Reports the end of a wait for the gate, which does not show whether the permits are free.
+    fn got_no_turn(&self, by: Option<HeldBy>) -> Error {
+        let limit = self.options.wait.unwrap_or_default();
+        let text = format!(
+            "{} permits of \"{}\" were not granted within {limit:?}; other calls for several permits were ahead",
+            self.count, self.name
+        );
+        Error::contended(text, by)
     }
 }
 
