@@ -10,6 +10,9 @@ use tokio::task::coop::unconstrained;
 
 use crate::types::{Effect, Error, ErrorKind, Result};
 
+/// How long the core waits for one call to a store, unless the application sets another limit: 5 seconds.
+pub const DEFAULT_CALL_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Awaits `call`; `None` if it takes longer than `limit`.
 pub(crate) fn answer_within<T>(
     limit: Duration,

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use lock_core::{
-    ClockKind, Effect, Error, Expiry, Fault, Faults, Finding, Guarantees, Locks, Offers, Realm, Result, Severity,
-    WaitStyle,
+    ClockKind, DEFAULT_CALL_TIMEOUT, Effect, Error, Expiry, Fault, Faults, Finding, Guarantees, Offers, Realm, Result,
+    Severity, WaitStyle,
 };
 
 /// The guarantees on a server that syncs every commit, and that no lagging server can replace.
@@ -28,7 +28,7 @@ pub async fn begin_diagnosis<T>(
     response_timeout: Duration,
     request: impl Future<Output = T>,
 ) -> Result<T> {
-    let limit = connect_timeout.saturating_add(response_timeout).max(Locks::DEFAULT_CALL_TIMEOUT);
+    let limit = connect_timeout.saturating_add(response_timeout).max(DEFAULT_CALL_TIMEOUT);
     tokio::time::timeout(limit, request).await.map_err(|_| Error::no_answer("diagnosing", limit, Effect::None))
 }
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::client::engine::ErasedMove;
+pub(crate) use crate::contract::DEFAULT_CALL_TIMEOUT;
 use crate::types::{Clock, Guarantees};
 
 /// 30 seconds, the value of Redisson's watchdog.
 pub(crate) const DEFAULT_TTL: Duration = Duration::from_secs(30);
-pub(crate) const DEFAULT_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Settings of the locks of one store; [`Connect`](crate::Connect) and
 /// [`LocksBuilder`](crate::LocksBuilder) set them.
