@@ -51,7 +51,11 @@ impl Deadline {
     /// ended.
     pub(crate) fn extend(&self, now: Moment, deadline: Moment) -> bool {
         let deadline = deadline.as_nanos().min(LOST - 1);
-        let later = |word: u64| (word & LOST == 0 && word > now.as_nanos()).then_some(word.max(deadline));
+        let later = |word: u64| {
+            // A passed deadline is final even if nobody has noticed it yet, because the lock may have a new holder.
+            let is_over = word & LOST != 0 || word <= now.as_nanos();
+            if is_over { None } else { Some(word.max(deadline)) }
+        };
         let extended = self.word.try_update(Ordering::AcqRel, Ordering::Acquire, later);
         if extended.is_ok_and(|before| before < deadline) {
             self.changed.notify_waiters();

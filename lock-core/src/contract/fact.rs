@@ -150,7 +150,8 @@ impl Fact {
             Evidence::Refuted => Finding::warning(self.code, format!("{}; {}", self.reason, self.remedy)),
             Evidence::Unknown => Finding::warning(self.code, format!("unknown: {}; {}", self.reason, self.remedy)),
         };
-        (finding.subject, finding.evidence) = (self.subject.clone(), Some(self.evidence));
+        finding.subject = self.subject.clone();
+        finding.evidence = Some(self.evidence);
         finding
     }
 

@@ -174,7 +174,8 @@ impl Finding {
         } else {
             format!("use {:?} or less, or raise {setting}", kept.end())
         };
-        (self.severity, self.text) = (*severity, format!("{}, including the TTL of {ttl:?}: {advice}", self.text));
+        self.severity = *severity;
+        self.text = format!("{}, including the TTL of {ttl:?}: {advice}", self.text);
         self
     }
 

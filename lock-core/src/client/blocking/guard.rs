@@ -236,7 +236,8 @@ impl Drop for ReleaseWait {
         if Handle::try_current().is_ok() {
             return;
         }
-        let (started, now) = (Instant::now(), Clock::system().now());
+        let started = Instant::now();
+        let now = Clock::system().now();
         for claim in self.0.iter().filter(|claim| claim.loss_at(now) == Some(LossReason::Released)) {
             while !claim.is_settled() && started.elapsed() < RELEASE_TIMEOUT {
                 std::thread::sleep(RELEASE_POLL_INTERVAL);

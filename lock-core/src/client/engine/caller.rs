@@ -9,6 +9,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::mem::DropGuard;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -39,15 +40,9 @@ impl Scope {
 
     /// Runs one step of the work inside this scope.
     pub(crate) fn enter<T>(&self, step: impl FnOnce() -> T) -> T {
-        struct Leave;
-        impl Drop for Leave {
-            fn drop(&mut self) {
-                let _ = SCOPES.try_with(|scopes| scopes.borrow_mut().pop());
-            }
-        }
         // The list is gone if this runs in the destructor of another thread-local.
         let _ = SCOPES.try_with(|scopes| scopes.borrow_mut().push(self.clone()));
-        let _leave = Leave;
+        let _leave = DropGuard::new((), |()| _ = SCOPES.try_with(|scopes| scopes.borrow_mut().pop()));
         step()
     }
 

@@ -1,6 +1,5 @@
 //! [`Pending`]: a claim that is being requested.
 
-use std::convert::Infallible;
 use std::future::{pending, ready};
 use std::mem;
 use std::sync::Arc;
@@ -380,7 +379,7 @@ impl<'e> Pending<'e> {
 
     /// Finishes the call of a claim that is set aside, and keeps its result. The call may have a connection or a turn
     /// that other claims need.
-    pub(super) async fn keep_polling(set_aside: Option<&mut Pending<'e>>) -> Infallible {
+    pub(super) async fn keep_polling(set_aside: Option<&mut Pending<'e>>) -> ! {
         if let Some(own) = set_aside {
             if let Step::Requesting { call, .. } = &mut own.step {
                 let answer = catch_panic("a request", &mut *call).await;

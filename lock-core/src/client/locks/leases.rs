@@ -14,7 +14,7 @@ use super::guard::sealed::Held;
 use super::held_lease::HeldLease;
 use super::level::Levels;
 use super::loss_watch::first_loss;
-use super::validity::{Revocation, run_while};
+use super::validity::{LossChecks, Revocation, run_while};
 use crate::client::engine::{ReleaseWait, Scope};
 use crate::support::erased;
 use crate::support::{observe, runtime};
@@ -104,16 +104,12 @@ impl Leases<'_> {
                 }
                 Poll::Ready(())
             }));
-            let lost = self.lost(revocation_for(&levels));
-            run_while(
-                || self.loss_before_step(&levels),
-                || self.loss_in(&levels),
-                lost,
-                step,
-                self.span(),
-                self.scope(),
-            )
-            .await
+            let checks = LossChecks {
+                before_step: || self.loss_before_step(&levels),
+                after_last_step: || self.loss_in(&levels),
+                lost: self.lost(revocation_for(&levels)),
+            };
+            run_while(checks, step, self.span(), self.scope()).await
         };
         match output {
             Some(output) => self.outcome(output, held.err()),

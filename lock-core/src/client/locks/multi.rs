@@ -7,7 +7,7 @@ use super::guard::{Guard, LockGuard};
 use super::leases::{HasLeases, Leases};
 use super::lock::Lock;
 use super::loss_watch::first_loss;
-use super::validity::{Revocation, Validity, run_while};
+use super::validity::{LossChecks, Revocation, Validity, run_while};
 use crate::client::engine::ReleaseWait;
 use crate::types::{Error, LossReason, Result};
 
@@ -20,9 +20,11 @@ pub(super) fn non_empty<G: Guard>(locks: &[Lock<G>]) -> Result<&[Lock<G>]> {
 
 /// A guard for several locks. It is lost as soon as any of them is.
 ///
-/// It is returned by acquiring [`Locks::all`](crate::Locks::all). [`MultiGuard::join`] can also combine
-/// guards from *different* [`Locks`](crate::Locks), which allows a safe migration between stores: first
-/// every process holds both locks, then only the new one.
+/// [`Locks::all`](crate::Locks::all) and [`acquire_many`](crate::Semaphore::acquire_many) return one.
+/// [`MultiGuard::join`] can also combine guards from *different* [`Locks`](crate::Locks).
+///
+/// To change stores, use [`move_from`](crate::Connect::move_from) instead. It holds each lock in both stores, and also
+/// covers the records of jobs, which joined guards do not.
 #[must_use = "dropping the guard releases all locks immediately; bind it to a name"]
 #[derive(Debug)]
 pub struct MultiGuard<G: Held = LockGuard>(Vec<G>);
@@ -106,9 +108,15 @@ impl<G: Held> MultiGuard<G> {
         let work = Box::pin(work);
         async move {
             let mut work = work;
+            let checks = LossChecks {
+                // `lost` already reads the clock before each step, without visiting every lease.
+                before_step: || None,
+                after_last_step: || self.loss(),
+                lost: self.lost(),
+            };
             let span = self.leases().span();
-            // `lost` reads the clock before each step.
-            run_while(|| None, || self.loss(), self.lost(), work.as_mut(), span, self.leases().scope()).await
+            let scope = self.leases().scope();
+            run_while(checks, work.as_mut(), span, scope).await
         }
     }
 

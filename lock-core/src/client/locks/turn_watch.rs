@@ -3,7 +3,6 @@
 //! A level is *idle* while every turn that has begun has also ended. If a re-entry waits at an idle level, an earlier
 //! one has been given the turn and has not begun. Slow work keeps its turn, so its level is not idle.
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -33,7 +32,7 @@ impl TurnWatch {
     }
 
     /// Warns, once for the level, if it stays idle for a TTL. A re-entry polls this while it waits.
-    pub(super) async fn warn_if_stalled(&self, lease: &Validity) -> Infallible {
+    pub(super) async fn warn_if_stalled(&self, lease: &Validity) -> ! {
         let mut idle_checks = 0;
         while idle_checks < CHECKS_PER_TTL {
             let ended_before = self.ended.load(Ordering::Relaxed);

@@ -312,7 +312,8 @@ impl Validity {
         async move {
             let mut work = work;
             let loss = || self.loss();
-            run_while(loss, loss, self.lost(), work.as_mut(), self.work_span(), self.scope()).await
+            let checks = LossChecks { before_step: loss, after_last_step: loss, lost: self.lost() };
+            run_while(checks, work.as_mut(), self.work_span(), self.scope()).await
         }
     }
 
@@ -337,30 +338,42 @@ impl Validity {
     }
 }
 
-/// Runs `work` inside `span` and `scope` until `lost` completes.
+/// The three ways in which [`run_while`] learns of a loss.
 ///
-/// After a pause of the process its timers fire late, so the clock is read before each step and after the last one.
-/// The two closures return the reason if the lease is already lost then. `loss_before_step` may leave that to a `lost`
-/// that reads the clock in every poll.
+/// After a pause of the process, its timers fire late. A future alone would let the work continue on an expired lease, so
+/// the clock is also read before each step of the work and after the last one.
+pub(super) struct LossChecks<B, A, L> {
+    /// Returns the reason if a lease is already lost. It may leave that to a `lost` that reads the clock in every poll.
+    pub(super) before_step: B,
+    /// Returns the reason if a lease was lost during the last step.
+    pub(super) after_last_step: A,
+    /// Completes when a lease is lost, and so wakes work that is waiting.
+    pub(super) lost: L,
+}
+
+/// Runs `work` inside `span` and `scope` until one of the checks reports a loss.
 pub(super) async fn run_while<F: Future>(
-    loss_before_step: impl Fn() -> Option<LossReason>,
-    loss_at_end: impl Fn() -> Option<LossReason>,
-    lost: impl Future<Output = LossReason>,
+    checks: LossChecks<
+        impl Fn() -> Option<LossReason>,
+        impl Fn() -> Option<LossReason>,
+        impl Future<Output = LossReason>,
+    >,
     work: Pin<&mut F>,
     span: Span,
     scope: Scope,
 ) -> Result<F::Output, LossReason> {
+    let LossChecks { before_step, after_last_step, lost } = checks;
     let mut lost = pin!(lost);
     let mut work = pin!(observe::in_span(&span, work));
     let ended = poll_fn(|context| {
-        if let Some(reason) = loss_before_step() {
+        if let Some(reason) = before_step() {
             return Poll::Ready(Err(reason));
         }
         if let Poll::Ready(reason) = lost.as_mut().poll(context) {
             return Poll::Ready(Err(reason));
         }
         let Poll::Ready(output) = scope.enter(|| work.as_mut().poll(context)) else { return Poll::Pending };
-        match loss_at_end() {
+        match after_last_step() {
             Some(reason) => Poll::Ready(Err(reason)),
             None => Poll::Ready(Ok(output)),
         }

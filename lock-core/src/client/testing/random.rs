@@ -1,5 +1,6 @@
 //! [`Random`]: a seeded generator of numbers.
 
+use std::mem::DropGuard;
 use std::time::Duration;
 
 use crate::types::random::REPLACEMENT;
@@ -20,14 +21,9 @@ impl Random {
     /// On a current-thread runtime with paused time, a test then repeats exactly. Do not use it with
     /// a store that other threads or processes share: equal seeds give equal holders.
     pub fn supply<T>(mut self, test: impl FnOnce() -> T) -> T {
-        struct Restore(Option<Box<dyn FnMut() -> u128>>);
-        impl Drop for Restore {
-            fn drop(&mut self) {
-                REPLACEMENT.set(self.0.take());
-            }
-        }
         let source = move || u128::from(self.next_u64()) << 64 | u128::from(self.next_u64());
-        let _restore = Restore(REPLACEMENT.replace(Some(Box::new(source))));
+        let previous = REPLACEMENT.replace(Some(Box::new(source)));
+        let _restore = DropGuard::new(previous, |previous| REPLACEMENT.set(previous));
         test()
     }
 
