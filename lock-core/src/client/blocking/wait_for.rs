@@ -32,7 +32,8 @@ pub(super) fn wait_for<T>(future: impl Future<Output = Result<T>>) -> Result<T> 
 /// cannot be moved. On a thread without tasks, such as one of `spawn_blocking`, it only runs it.
 fn in_place<T>(wait: impl FnOnce() -> T) -> Option<T> {
     let mut started = false;
-    // Tokio reports only by a panic that the tasks cannot be moved.
+    // Tokio reports only by a panic that the tasks cannot be moved. The panic is printed, and is fatal with
+    // `panic = "abort"`.
     let waited = catch_unwind(AssertUnwindSafe(|| {
         tokio::task::block_in_place(|| {
             started = true;

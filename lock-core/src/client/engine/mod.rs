@@ -25,7 +25,6 @@
 //! | `runtime_end` | the wait for withdrawals when a caller's runtime ends |
 //! | `reused_holders` | the order of the claims of a caller-supplied holder |
 //! | `unanswered_releases` | the releases that such a holder repeats before its next request |
-//! | `call` | timeouts and panic handling for store calls |
 //! | `backlog` | the longer timeout of a call that waits behind earlier ones |
 //! | `progress` | the further extensions of a release |
 

@@ -28,6 +28,18 @@
 //!
 //! A guard can be dropped after the idle task. It then gets a new `RuntimeEnd`, which is dropped at once and sets another
 //! timer. Blocking work can even drop a guard after step 2. No task is left by then, so that thread waits in place.
+//!
+//! # Limits
+//!
+//! A program avoids these by awaiting its work and `Locks::shutdown` before the runtime ends.
+//!
+//! - A guard or call that is dropped outside its runtime, as after `block_on` has returned, is not waited for. The call
+//!   can print a panic when that runtime ends.
+//! - A cancelled request may be applied after its release, which can take another connection. Its lock or queue entry
+//!   then stays until it expires.
+//! - Blocking work that calls `release` through `Handle::block_on` after step 2 prints a panic and fails, because the
+//!   timers have stopped. The lock is still released.
+//! - With tokio's unstable `enable_alt_timer`, the end can print a panic, or skip its wait.
 
 use std::cell::Cell;
 use std::future::poll_fn;

@@ -6,7 +6,8 @@
 //! arrives, and B is granted while A's guard is valid.
 //!
 //! So the next claim repeats such a release before its request. Once that is answered, the old lease is gone. A holder that
-//! is never used again keeps its entry until the last handle is dropped, because nothing bounds the delay of a release.
+//! is never used again keeps its entry until the last handle is dropped, because nothing bounds the delay of a release. That
+//! costs about 1 kB. During a move between stores, a failed try can cost as much.
 
 use std::collections::HashMap;
 use std::sync::Mutex;

@@ -14,6 +14,9 @@
 //! its grace period only on those that release a guard's lease. A [runtime's end](super::runtime_end) waits for those
 //! that began on it, until the first attempt that the background task starts has ended.
 //!
+//! A pending release counts as running work, and is retried at least once a second. Withdrawing a queue entry gets only one
+//! call timeout of a shutdown, so a standby exits promptly during an outage.
+//!
 //! # Invariants
 //!
 //! - A withdrawal is counted exactly once, from [`begin`](Withdrawals::begin) until [`settle`](Withdrawals::settle).

@@ -146,22 +146,23 @@ impl<G: Guard> Locks<G> {
     /// Lets running work finish for up to `grace`, cancels the rest, and closes the handle and its clones. Call it
     /// when a service stops, on leaders and standbys alike.
     ///
-    /// A program that finishes its work and returns from `#[tokio::main]` does not need it, because the runtime's end
-    /// waits up to two seconds for one attempt at each release. It is needed to let unfinished tasks finish,
-    /// before [`std::process::exit`], on other executors, and to retry a release during an outage.
-    ///
     /// 1. Campaigns and schedules end, and [`shutting_down`](Locks::shutting_down) completes. New and queued callers
     ///    fail with [`Closed`](ErrorKind::Closed). Running work can still take locks: that is code inside `run`,
-    ///    `lead`, a job or `while_held`, and a task that has acquired a guard of another name.
+    ///    `lead`, a job or `while_held`, and a task that has acquired a guard of another name. The `repeat` of a job or an
+    ///    election returns `Ok` after its current work.
     /// 2. It waits until no guard is left and the store has confirmed their releases, and for the writes of
     ///    [`Fence::write_to_completion`](crate::Fence::write_to_completion).
     /// 3. After `grace`, the remaining guards report the loss [`ShutDown`](crate::LossReason::ShutDown). That cancels
-    ///    the work of `run`, `lead`, `repeat` and `while_held`, and makes `check` fail.
+    ///    the work of `run`, `lead`, `repeat` and `while_held`, and makes `check` fail. A job's run is cancelled too, and
+    ///    recorded as failed.
     /// 4. It waits up to one call timeout for the remaining releases, and closes the store.
+    ///
+    /// A task that the work spawns gets `Closed`. To let it take locks, run it inside `while_held` of the guard. A request
+    /// that is between two locks gets `Closed` for the second, so let your server finish its requests before this call.
     ///
     /// It returns within `grace` plus two call timeouts, even if the store is unreachable. It never takes a lock
     /// from its guard: [`Lock::run_to_completion`], a thread and a guard that is not dropped keep theirs until they
-    /// end. If they outlast this call, it logs a warning.
+    /// end. If they outlast this call, it logs a warning. If held guards must stay valid, use [`close`](Locks::close).
     ///
     /// If it is called several times, the grace period that ends first applies. Work that awaits it under a lock waits
     /// for itself until the grace period ends, so spawn the call there.
@@ -180,7 +181,7 @@ impl<G: Guard> Locks<G> {
     /// }
     ///
     /// let shared = locks.clone();
-    /// let lead = locks.election("scheduler").lead_owned("10.0.0.7", move |_| schedule(shared.clone()));
+    /// let lead = locks.election("scheduler").lead("10.0.0.7", move |_| schedule(shared.clone()));
     /// let mut leader = tokio::spawn(lead);
     /// # let sigterm = async {};
     /// tokio::select! {
@@ -193,6 +194,33 @@ impl<G: Guard> Locks<G> {
     /// }
     /// # }
     /// ```
+    ///
+    /// # When a runtime ends without it
+    ///
+    /// A program that simply returns from `#[tokio::main]` also releases its locks and leaves their queues, even after `?`
+    /// or a panic. Tokio drops all unfinished tasks, which kills their `kill_on_drop` children. Their releases start
+    /// together when the last task is gone, or after 2 s if a blocked worker or a destructor delays that. The runtime's end
+    /// then waits for one attempt at each release, so give `shutdown_timeout` more than 2 s. A runtime without timers
+    /// cannot keep that order, so build yours with `enable_all`.
+    ///
+    /// Guards that `main` owns, or the tasks of its `JoinSet`, are dropped before the runtime ends. A child process in a
+    /// separate task can outlive such a lock, so start the child inside the work that holds it.
+    ///
+    /// The wait for the releases is usually one round trip. After 2 s, the runtime ends anyway, and the remaining locks stay
+    /// held until they expire. A program that builds a runtime for each call pays that round trip whenever it drops a guard.
+    /// On a `current_thread` runtime, `shutdown_background` and `shutdown_timeout` wait too.
+    ///
+    /// You still need `shutdown` in these cases:
+    ///
+    /// - Unfinished work should get time to finish.
+    /// - You hold many locks with `detect_abandonment`, whose releases take several round trips each.
+    /// - You call [`std::process::exit`], which skips the runtime's end.
+    /// - You use another executor or the blocking API, or drop a guard after `block_on` or on your own thread. No runtime
+    ///   waits for that release.
+    /// - A release should be retried during an outage. Unless there is a minimum hold, `run` and `lead` wait only for the
+    ///   first attempt.
+    /// - You gave leasehold your own Redis, etcd or Kubernetes client. It stops with its runtime, so the lock would stay
+    ///   held. An etcd client also delays the exit by 2 s.
     ///
     /// # Cancel safety
     ///
@@ -480,6 +508,9 @@ impl<G: Guard> Locks<G> {
     /// If `seen` is a waiter from [`waiters_in`](Locks::waiters_in), it is removed from the queue, and its acquire
     /// fails with [`Contended`](ErrorKind::Contended). No token is consumed, and `how` is ignored. Returns `None` if
     /// it no longer waits; a lease that it has got since is left alone.
+    ///
+    /// After [`BreakMode::Now`], a delayed copy of a live holder's request can block the name again, until one TTL after
+    /// that holder's release. Break the lock again then.
     ///
     /// # Errors
     ///

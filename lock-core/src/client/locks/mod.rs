@@ -11,7 +11,7 @@
 //! | `rounds`, `lookahead` | concurrent calls for many names: those of a report, and the reads of `any_of` |
 //! | `detached` | leases without a guard |
 //! | `upkeep` | background work that only some leases need |
-//! | `validity`, `loss_watch`, `sequencer` | how long a lease or a set of them is valid, and a lease's proof |
+//! | `validity`, `loss_watch` | how long a lease or a set of them is valid |
 //! | `leases`, `scoped`, `lock_run`, `maybe_ran`, `work_output` | the forms of `run`: a lock around some work |
 //! | `reentrant`, `reentry`, `level`, `turn_watch` | work inside other work that holds the same name |
 //! | `observer` | the current leader and its published value |

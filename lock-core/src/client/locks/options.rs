@@ -177,6 +177,18 @@ macro_rules! option_methods {
         /// timeout of the limit, or of the store's last answer if that is later. On a healthy store, the excess
         /// is a few round trips. A step without any time left first awaits this handle's pending release of its
         /// name, which can take another call timeout.
+        ///
+        /// For a hard limit, also put a longer timeout around the call. These cases add time:
+        ///
+        /// - Requests can queue in the process. In a burst of `acquire_many` on a distant SQL server or etcd, that can add
+        ///   seconds. On PostgreSQL and MySQL, raise `connections`.
+        /// - A try can wait behind its own burst for up to half of its TTL.
+        /// - A job must also record its start, which can wait behind the process's other jobs.
+        /// - `acquire_many` and `all` release the leases that they do not return. If such a release is lost, they wait up
+        ///   to a quarter of a call timeout.
+        /// - If the store stalls just as the limit is reached, the call can take twice that long. Its last request can
+        ///   block the lock for one more call timeout.
+        /// - `any_of` tries each name that may be free, one at a time, even past the limit.
         #[must_use]
         pub fn wait(mut self, limit: std::time::Duration) -> Self {
             let options = crate::client::locks::options::HasOptions::options_mut(&mut self);
@@ -189,6 +201,9 @@ macro_rules! option_methods {
         /// sooner, so that a job started on several hosts at about the same time runs once. The store
         /// enforces this, so the process may exit. If the holder dies without releasing, the lock is free
         /// after the TTL.
+        ///
+        /// On etcd and Consul, a server's restart can stretch a minimum hold. Consul also refuses one above its longest
+        /// TTL. To run work once per period, use a [scheduled job](crate::Job), which needs no hold.
         ///
         /// The store must support [`Linger`](crate::Offer::Linger).
         #[must_use]
@@ -214,7 +229,10 @@ macro_rules! option_methods {
         /// requests are still on their way.
         ///
         /// The lease in the store is extended by the delay, while the guard is valid only for the TTL.
-        /// Both count towards the store's [limit](crate::LeaseLimits::longest_ttl).
+        /// Both must fit the store's [limit](crate::LeaseLimits::longest_ttl), so leasehold shortens the TTL. For example,
+        /// ZooKeeper allows 40 s for both by default, so a delay of 25 s leaves a TTL of 15 s. The delay must leave room
+        /// for the store's shortest TTL, or for half of its longest if that is less. ZooKeeper needs 8 s, so it refuses a
+        /// delay above 32 s. Use a shorter delay, or raise the maximum.
         #[must_use]
         pub fn lock_delay(mut self, delay: std::time::Duration) -> Self {
             crate::client::locks::options::HasOptions::options_mut(&mut self).lock_delay = delay;

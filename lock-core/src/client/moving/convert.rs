@@ -43,7 +43,8 @@ impl Moving {
         conversion: &mut Conversion,
     ) -> Result<Option<Lease>> {
         if !conversion.may_be_downgraded {
-            // The new store goes first, so that a refused upgrade leaves the guard's token unchanged.
+            // The new store goes first, so that a refused upgrade leaves the guard's token unchanged. If that store
+            // applies a delayed copy of this call afterwards, the reader keeps other readers out until its release.
             if self.convert_part(claim, Side::New, None, to).await?.is_none() {
                 return Ok(None);
             }

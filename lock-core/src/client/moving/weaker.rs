@@ -1,4 +1,6 @@
 //! The guarantees of a lease that needs two stores.
+//!
+//! If only one store has a queue, callers of one `Locks` with different options can pass each other during the move.
 
 use std::time::Duration;
 

@@ -4,7 +4,8 @@
 //! front is always a claim whose caller has just given up. So waiters with equal options ([`Terms`]) pass claims to
 //! each other. All other waiters are ordered by the store.
 //!
-//! There is no driver task: each waiter's own future sends its requests, in `engine/waiting.rs`.
+//! There is no driver task: each waiter's own future sends its requests, in `engine/waiting.rs`. Its [`Ticket`] is its
+//! place in this process's queue.
 //!
 //! # States
 //!
@@ -22,6 +23,12 @@
 //!    If the next one is not equal, a caller at its wait limit does so itself, until a refusal shows no advance.
 //! 3. A head that gives up is not replaced until a waiter has been served by its own claim, so a backlog that times
 //!    out costs the store nothing. As many heads remain as can hold the name together.
+//!
+//! An inherited claim is withdrawn once a holder stops it, or a busy process would always beat one with a single waiter. For
+//! the same reason, a semaphore continues only one claim, although more would raise its rate.
+//!
+//! Waiters with different options do not wait for each other's answers. If they did, a lost request would fail them all, and
+//! a silent store would look like a busy lock.
 //!
 //! # Invariants
 //!
