@@ -76,10 +76,8 @@ fn client_config(files: &TlsFiles, verifies_certificate: bool, verifies_hostname
         return files.client_config();
     }
     if !verifies_certificate {
-        let mut config = files.client_config_with(DEFAULT_VERSIONS, |_, _, _, _| Ok(()))?;
-        // As with `redis-cli --insecure`.
-        config.enable_sni = false;
-        return Ok(config);
+        // The handshake still has the host's name, because a proxy may choose the server by it.
+        return files.client_config_with(DEFAULT_VERSIONS, |_, _, _, _| Ok(()));
     }
     let roots = files.roots()?;
     let algorithms = Tls::provider()?.signature_verification_algorithms.all;

@@ -35,6 +35,7 @@ mod runs;
 mod runtimes;
 mod script_dialects;
 mod security;
+mod server_name;
 mod shares;
 mod switchover;
 mod tokens;
