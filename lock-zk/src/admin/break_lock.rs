@@ -35,10 +35,11 @@ pub(crate) async fn break_lock(
     seen: &HeldBy,
     mode: BreakMode,
 ) -> Result<Option<Eviction>> {
+    // Another program's node has no holder ID, so its information identifies it.
     let is_seen = |by: &HeldBy| by.holder == seen.holder && (seen.holder.is_some() || by.info == seen.info);
     let holders = holders(cx, name, seen.share.space()).await?;
-    let held = holders.into_iter().map(|entry| (cx.held_by(&entry), entry));
-    let Some((evicted, entry)) = held.into_iter().find(|(by, _)| is_seen(by)) else { return Ok(None) };
+    let mut held = holders.into_iter().map(|entry| (cx.held_by(&entry), entry));
+    let Some((evicted, entry)) = held.find(|(by, _)| is_seen(by)) else { return Ok(None) };
     entry.refuse_data()?;
     // No later conflicting holder has a smaller token, even one that has been queued for a long time.
     let token = Some(cx.token(entry.token().saturating_add(1)));
@@ -102,7 +103,7 @@ pub(crate) async fn evict_waiter(cx: &Context, name: &LockName, seen: &HeldBy) -
     // The marker ends with this session, which sends no heartbeats once it is dropped.
     let session = cx.client.open(EVICTION_MARKER_TTL, true).await?;
     for _ in 0..MAX_EVICTION_ATTEMPTS {
-        let (queue, _) = current_queue(cx, &dir).await?;
+        let queue = current_queue(cx, &dir).await?.queue;
         // The other forms replace a holder's node.
         let waits =
             |at: &usize| !queue.is_admitted(*at) && matches!(queue.entries[*at].form, Form::Record | Form::Value(_));

@@ -18,21 +18,63 @@ use crate::protocol::Context;
 /// started.
 const SYNC_PROBES: usize = 5;
 
-/// Returns the findings about the ensemble, and about each server from its response to the four-letter command `srvr`.
+/// The outcome of sending one server the four-letter command `srvr`.
+enum ServerStatus {
+    /// The command is not sent over TLS.
+    NotAsked,
+    /// The server did not respond, for this reason.
+    Unreachable(String),
+    /// The server's response.
+    Reported(String),
+}
+
+impl ServerStatus {
+    async fn ask(config: &ZkConfig, server: &str) -> ServerStatus {
+        if config.tls.is_some() {
+            return ServerStatus::NotAsked;
+        }
+        let limit = probe_timeout(config);
+        match tokio::time::timeout(limit, ask_plainly(server, "srvr")).await {
+            Ok(Ok(response)) => ServerStatus::Reported(response),
+            Ok(Err(error)) => ServerStatus::Unreachable(error.to_string()),
+            Err(_) => ServerStatus::Unreachable(format!("timed out after {limit:?}")),
+        }
+    }
+
+    fn findings(&self) -> Vec<Finding> {
+        match self {
+            ServerStatus::NotAsked => {
+                let text = "not checked: the four-letter command srvr is sent only without TLS";
+                vec![Finding::info("server", text), Finding::info("version", text)]
+            }
+            ServerStatus::Unreachable(why) => vec![Finding::warning("server", format!("unreachable: {why}"))],
+            ServerStatus::Reported(response) => status_findings(response).into(),
+        }
+    }
+}
+
+/// Returns the findings about each server, and about the ensemble.
 ///
 /// # Errors
 ///
-/// The error of the ensemble, if no server answers either.
+/// The error of the ensemble, if every server is unreachable too.
 pub(crate) async fn diagnose(cx: &Context, known: &Ensemble) -> Result<Vec<Finding>> {
     let config = cx.client.config();
-    let servers = join_all(config.servers.iter().map(|server| server_findings(config, server)));
-    let (servers, ensemble) = join(servers, ensemble_findings(cx, known)).await;
-    let answers = servers.iter().any(Result::is_ok);
-    let mut findings: Vec<_> =
-        servers.into_iter().flat_map(|found| found.unwrap_or_else(|silent| vec![silent])).collect();
+    let statuses = join_all(config.servers.iter().map(|server| ServerStatus::ask(config, server)));
+    let (statuses, ensemble) = join(statuses, ensemble_findings(cx, known)).await;
+    let is_every_server_unreachable = statuses.iter().all(|status| matches!(status, ServerStatus::Unreachable(_)));
+
+    let mut findings = Vec::new();
+    for (server, status) in config.servers.iter().zip(&statuses) {
+        for finding in status.findings() {
+            findings.push(finding.about(server));
+        }
+    }
     match ensemble {
         Ok(found) => findings.extend(found),
-        Err(error) if !answers => return Err(error),
+        // Nothing has responded, so there is nothing to diagnose.
+        Err(error) if is_every_server_unreachable => return Err(error),
+        // Failing would discard the findings that show which servers are down.
         Err(error) => {
             let text = format!("locks cannot be acquired or renewed: {error}");
             findings.push(Finding::error("quorum", text));
@@ -51,11 +93,9 @@ pub(crate) async fn diagnose(cx: &Context, known: &Ensemble) -> Result<Vec<Findi
 async fn sync_finding(config: &ZkConfig, server: &str) -> Finding {
     let fact = sync_fact(config, server).await.about(server);
     let mut finding = fact.clone().declared_durable(config.durable).finding();
-    // Without a declaration, the guarantees assume that the log is synced.
-    match (config.durable, fact.evidence) {
-        (None, Evidence::Refuted) => finding.severity = Severity::Error,
-        (None, _) => finding.severity = Severity::Info,
-        (Some(_), _) => {}
+    if config.durable.is_none() {
+        // The guarantees then assume that the log is synced, so only evidence against that needs attention.
+        finding.severity = if fact.evidence == Evidence::Refuted { Severity::Error } else { Severity::Info };
     }
     finding
 }
@@ -68,7 +108,11 @@ async fn sync_fact(config: &ZkConfig, server: &str) -> Fact {
     }
     for _ in 0..SYNC_PROBES {
         let answer = tokio::time::timeout(probe_timeout(config), ask_plainly(server, "mntr")).await;
-        match answer.ok().and_then(Result::ok).as_deref().and_then(count_syncs) {
+        let syncs = match answer {
+            Ok(Ok(response)) => count_syncs(&response),
+            Ok(Err(_)) | Err(_) => None,
+        };
+        match syncs {
             None => return unknown("no response to the four-letter command mntr"),
             Some(0) => tokio::time::sleep(RETRY_INTERVAL).await,
             Some(_) => return Fact::confirmed(CODE, "the log is synced to disk"),
@@ -78,60 +122,64 @@ async fn sync_fact(config: &ZkConfig, server: &str) -> Fact {
     Fact::refuted(CODE, reason, "remove forceSync=no, or add durable=false")
 }
 
-/// The findings about one server; `Err` if it does not answer.
-async fn server_findings(config: &ZkConfig, server: &str) -> Result<Vec<Finding>, Finding> {
-    if config.tls.is_some() {
-        let text = "not checked: the four-letter command srvr is sent only without TLS";
-        return Ok(["server", "version"].map(|code| Finding::info(code, text).about(server)).into());
-    }
-    let unanswered = |why: String| Finding::warning("server", format!("unreachable: {why}")).about(server);
-    match tokio::time::timeout(probe_timeout(config), ask_plainly(server, "srvr")).await {
-        Err(_) => Err(unanswered(format!("timed out after {:?}", probe_timeout(config)))),
-        Ok(Err(error)) => Err(unanswered(error.to_string())),
-        Ok(Ok(text)) => Ok(status_findings(&text).into_iter().map(|finding| finding.about(server)).collect()),
-    }
-}
-
+/// Returns the findings that need a session.
+///
+/// # Errors
+///
+/// If the ensemble does not serve reads.
 async fn ensemble_findings(cx: &Context, known: &Ensemble) -> Result<[Finding; 5]> {
     let config = cx.client.config();
     let node = cx.realm.clone();
     let read_realm = |client| async move { node.read(&client).await };
-    let (access, voters, now, longest) = join4(
+    let (access, voters, stored_realm, longest_session) = join4(
         limited(config, || access_finding(cx)),
         limited(config, || cx.client.read(read_voters)),
         limited(config, || cx.client.read(read_realm.clone())),
         limited(config, || cx.client.longest_session()),
     )
     .await;
-    let ensemble = Ensemble { voters: voters?, ..known.clone() };
-    Ok([
-        ensemble.quorum().finding(),
-        match longest {
-            Ok(ttl) => Finding::longest_ttl(ttl, "maxSessionTimeout"),
-            Err(error) => {
-                Finding::error("longest-ttl", format!("cannot open a session, so locks cannot be acquired: {error}"))
-            }
-        },
-        access?,
-        Finding::guarantees(&known.guarantees(), &ensemble.guarantees()),
-        realm_finding(&cx.realm.realm(), now),
-    ])
+
+    // These two reads succeed even if their node is missing or forbidden. So a failure concerns the whole ensemble.
+    let voters = voters?;
+    let access = access?;
+
+    // These two can fail while the ensemble works, so each failure is a finding: the realm's node may be unreadable,
+    // and a server at its connection limit opens no further session.
+    let realm = realm_finding(&cx.realm.realm(), stored_realm);
+    let longest_ttl = longest_ttl_finding(longest_session);
+
+    let current = Ensemble { voters, ..known.clone() };
+    let guarantees = Finding::guarantees(&known.guarantees(), &current.guarantees());
+    Ok([current.quorum().finding(), longest_ttl, access, guarantees, realm])
+}
+
+fn longest_ttl_finding(longest_session: Result<Duration>) -> Finding {
+    match longest_session {
+        Ok(ttl) => Finding::longest_ttl(ttl, "maxSessionTimeout"),
+        Err(error) => {
+            Finding::error("longest-ttl", format!("cannot open a session, so locks cannot be acquired: {error}"))
+        }
+    }
 }
 
 fn access_finding(cx: &Context) -> BoxFuture<'_, Result<Finding>> {
     Box::pin(async move {
         let base = cx.layout.base().to_owned();
-        let access = cx.client.read(|client| prefix_access(client, base)).await?;
-        let fact = match (cx.acls == Acls::anyone_all(), access) {
-            (true, _) | (_, PrefixAccess::Open) => {
+        let mut access = cx.client.read(|client| prefix_access(client, base)).await?;
+        if cx.acls == Acls::anyone_all() {
+            // Without a login, this process creates nodes that anyone may change, whatever the prefix allows.
+            access = PrefixAccess::Open;
+        }
+        let fact = match access {
+            PrefixAccess::Open => {
                 let remedy = "log in, and restrict the ACLs of their parent nodes";
                 Fact::refuted("access", "any client can delete the locks", remedy)
             }
-            (false, PrefixAccess::Missing) => Fact::unknown("access", "the prefix has been deleted", "reconnect"),
-            (false, PrefixAccess::Unreadable) => {
+            PrefixAccess::Missing => Fact::unknown("access", "the prefix has been deleted", "reconnect"),
+            PrefixAccess::Unreadable => {
                 Fact::unknown("access", "cannot read the ACL of the prefix", "grant this user READ on it")
             }
-            (false, PrefixAccess::Restricted) => {
+            PrefixAccess::Restricted => {
                 Fact::confirmed("access", "only the users in the prefix's ACL may delete the locks")
             }
         };

@@ -22,8 +22,7 @@ const MIN_REQUESTED_TTL: Duration = Duration::from_secs(1);
 /// What is known about the servers.
 #[derive(Clone, Debug)]
 pub(crate) struct Ensemble {
-    /// The number of voting servers, or why it is unknown.
-    pub(crate) voters: Result<usize, String>,
+    pub(crate) voters: Voters,
     pub(crate) tick: Duration,
     /// `maxSessionTimeout`, if it is known.
     pub(crate) longest_session: Option<Duration>,
@@ -31,9 +30,17 @@ pub(crate) struct Ensemble {
     pub(crate) durable: Option<bool>,
 }
 
+/// The number of voting servers.
+#[derive(Clone, Debug)]
+pub(crate) enum Voters {
+    Counted(usize),
+    /// The reason why they cannot be counted.
+    Unknown(String),
+}
+
 /// The servers that the ensemble's configuration lists.
 pub(super) struct Members {
-    voters: Result<usize, String>,
+    voters: Voters,
     is_standalone: bool,
 }
 
@@ -44,7 +51,7 @@ impl Members {
         let voters = match voters {
             Ok(voters) => voters,
             Err(error) if is_interruption(&error) => return Err(error),
-            Err(refusal) => Err(refusal.to_string()),
+            Err(refusal) => Voters::Unknown(refusal.to_string()),
         };
         let is_standalone = match standalone {
             Ok(is_standalone) => is_standalone,
@@ -78,20 +85,23 @@ impl Ensemble {
     /// Without a declaration there is no fact about `forceSync`: the client protocol does not show it, so its
     /// default is assumed.
     pub(crate) fn facts(&self) -> Vec<Fact> {
-        let sync = Fact::unknown("sync", "clients cannot read forceSync", "declare durable=true or durable=false");
-        let sync = self.durable.map(|_| sync.protects(Fault::PowerLoss).declared_durable(self.durable));
-        [self.quorum()].into_iter().chain(sync).collect()
+        let mut facts = vec![self.quorum()];
+        if self.durable.is_some() {
+            let sync = Fact::unknown("sync", "clients cannot read forceSync", "declare durable=true or durable=false");
+            facts.push(sync.protects(Fault::PowerLoss).declared_durable(self.durable));
+        }
+        facts
     }
 
     pub(crate) fn quorum(&self) -> Fact {
         let count = |voters: usize| format!("voting servers: {voters}, required: {}", voters / 2 + 1);
         match self.voters {
-            Ok(voters) if voters.is_multiple_of(2) => {
+            Voters::Counted(voters) if voters.is_multiple_of(2) => {
                 let remedy = "use an odd number, since an even one tolerates no more failures than one server fewer";
                 Fact::refuted("quorum", count(voters), remedy)
             }
-            Ok(voters) => Fact::confirmed("quorum", count(voters)),
-            Err(ref reason) => {
+            Voters::Counted(voters) => Fact::confirmed("quorum", count(voters)),
+            Voters::Unknown(ref reason) => {
                 Fact::unknown("quorum", reason, "let this user read /zookeeper/config, and use a majority quorum")
                     .protects(Fault::MinorityLoss)
             }
@@ -101,7 +111,12 @@ impl Ensemble {
     pub(crate) fn guarantees(&self) -> Guarantees {
         let mut limits = LeaseLimits::NONE.shortest_ttl(self.tick * MIN_TICKS);
         limits.longest_ttl = self.longest_session;
-        let at_best = Guarantees::of_consensus(*self.voters.as_ref().unwrap_or(&usize::MAX));
+        let voters = match self.voters {
+            Voters::Counted(voters) => voters,
+            // The fact `quorum` then removes the guarantee that needs several voters.
+            Voters::Unknown(_) => usize::MAX,
+        };
+        let at_best = Guarantees::of_consensus(voters);
         at_best.offers(Offers::ALL).run_records(true).limits(limits).given(&self.facts())
     }
 }
@@ -146,6 +161,9 @@ fn choose_tick(shortest: Duration, longest: Option<Duration>, is_standalone: boo
 /// may have been changed, so the one that implies the longer tick decides. The longest is often raised by far,
 /// and implies no more than the default tick. The result leaves room for a lease in the longest session, and
 /// is even then at least a quarter of the shortest.
+///
+/// So the estimate is safe if `minSessionTimeout` is at least two ticks, or if `tickTime` is at most 6 s and
+/// `maxSessionTimeout` at least ten ticks.
 fn estimate_tick(shortest: Duration, longest: Option<Duration>) -> Duration {
     let longest = longest.unwrap_or(Duration::MAX);
     (shortest / 2).max((longest / 20).min(DEFAULT_TICK)).min(longest / MIN_TICKS)
@@ -169,20 +187,23 @@ async fn is_standalone(client: ZkClient) -> CallResult<bool> {
     Ok(client.get_config().await.reading("reading the ensemble")?.0.is_empty())
 }
 
-/// Reads the number of voting servers, or why it is unknown.
-pub(super) async fn read_voters(client: ZkClient) -> CallResult<Result<usize, String>> {
+/// Counts the voting servers in the ensemble's configuration.
+pub(super) async fn read_voters(client: ZkClient) -> CallResult<Voters> {
     match client.get_config().await {
-        Err(failure @ (ZkError::NoNode | ZkError::NoAuth)) => Ok(Err(format!("cannot count the voters: {failure}"))),
+        Err(failure @ (ZkError::NoNode | ZkError::NoAuth)) => {
+            Ok(Voters::Unknown(format!("cannot count the voters: {failure}")))
+        }
         config => Ok(count_voters(&String::from_utf8_lossy(&config.reading("reading the ensemble")?.0))),
     }
 }
 
-fn count_voters(config: &str) -> Result<usize, String> {
+fn count_voters(config: &str) -> Voters {
     if config.lines().any(|line| line.starts_with("group.")) {
-        return Err("the quorum is hierarchical, so it may depend on a minority of the servers".to_owned());
+        return Voters::Unknown("the quorum is hierarchical, so it may depend on a minority of the servers".to_owned());
     }
+    let listed = config.lines().filter(|line| line.starts_with("server.") && !line.contains(":observer")).count();
     // A standalone server lists none.
-    Ok(config.lines().filter(|line| line.starts_with("server.") && !line.contains(":observer")).count().max(1))
+    Voters::Counted(listed.max(1))
 }
 
 #[cfg(test)]

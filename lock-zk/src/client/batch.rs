@@ -111,6 +111,8 @@ impl WriteSender {
         Arc::new(WriteSender { client, session_id, session_node, has_session_node, batcher })
     }
 
+    /// Creates a node. The outer error is the failure to make the call. The inner one is the client's result for this
+    /// node, which the caller interprets: a missing parent, for example, is no failure.
     pub(crate) async fn create(self: &Arc<Self>, node: NodeSpec) -> CallResult<Result<NewNode, ZkError>> {
         let no_node = || ZkError::UnexpectedError("received a delete response to a create request".to_owned());
         Ok(self.send(Write::Create(node)).await?.and_then(|new| new.ok_or_else(no_node)))

@@ -18,6 +18,12 @@ pub(crate) struct Queue {
     pub(crate) vacant_for: Option<Duration>,
 }
 
+/// The entry that a refusal names.
+pub(crate) struct Obstacle<'a> {
+    pub(crate) name: &'a EntryName,
+    pub(crate) is_waiter: bool,
+}
+
 impl Queue {
     /// The queue that these nodes form.
     pub(crate) fn of(nodes: Vec<String>, space: Space) -> Queue {
@@ -72,17 +78,17 @@ impl Queue {
         &self.entries[..held]
     }
 
-    /// The entry to name when this share is refused, and whether it is a waiter. That is the first waiter if the
-    /// holders alone would admit the share, and otherwise the first holder.
-    pub(crate) fn obstacle(&self, share: Share) -> Option<(&EntryName, bool)> {
+    /// The entry to name when this share is refused. That is the first waiter if the holders alone would admit the
+    /// share, and otherwise the first holder.
+    pub(crate) fn obstacle(&self, share: Share) -> Option<Obstacle<'_>> {
         let held = self.holders().len();
         if let Some(waiter) = self.entries.get(held)
             && self.admits(held, share)
         {
-            return Some((waiter, true));
+            return Some(Obstacle { name: waiter, is_waiter: true });
         }
         let holder = self.entries.first()?;
-        Some((holder, false))
+        Some(Obstacle { name: holder, is_waiter: false })
     }
 
     /// The fewest entries whose existence proves that the one at this position was never admitted; `None` if there

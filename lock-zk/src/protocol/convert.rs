@@ -19,8 +19,9 @@ pub(crate) async fn convert(cx: &Context, claim: &Claim, token: u64, to: Share) 
     let converted = try_convert(cx, claim, token, to).await?;
     if converted.is_none() && to.is_exclusive() {
         // An expired vacancy blocks the upgrade until it is deleted.
-        let (_, had_ended) = vacancy::current_queue(cx, &cx.layout.dir(claim.name(), claim.share().space())).await?;
-        if had_ended {
+        let dir = cx.layout.dir(claim.name(), claim.share().space());
+        let current = vacancy::current_queue(cx, &dir).await?;
+        if current.had_ended_vacancies {
             return try_convert(cx, claim, token, to).await;
         }
     }

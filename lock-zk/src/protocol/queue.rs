@@ -95,8 +95,13 @@ pub(crate) fn read_entries<'a>(
 #[derive(Clone, Default)]
 pub(super) struct QueueReader(Arc<Mutex<HashMap<ReadKey, PendingReads>>>);
 
-/// The directory, and whether the read follows a `sync`.
-type ReadKey = (QueueDir, bool);
+/// Callers share a read only if they agree on this.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct ReadKey {
+    dir: QueueDir,
+    /// The read follows a `sync`.
+    sync: bool,
+}
 
 struct PendingReads {
     permits: Arc<Semaphore>,
@@ -106,7 +111,10 @@ struct PendingReads {
 }
 
 /// Counts a caller that reads or enters a queue, until it is dropped.
-pub(super) struct Interest(QueueReader, ReadKey);
+pub(super) struct Interest {
+    reader: QueueReader,
+    key: ReadKey,
+}
 
 impl QueueReader {
     /// Returns the queue as it is at some time after this call began.
@@ -120,9 +128,9 @@ impl QueueReader {
             let (interest, _) = self.register(dir, sync);
             let read = {
                 let mut all = locked(&self.0);
-                let pending = all.get_mut(&interest.1).expect("BUG: a caller's interest keeps the entry");
+                let pending = all.get_mut(&interest.key).expect("BUG: a caller's interest keeps the entry");
                 pending.unsent.take_if(|read| read.peek().is_some());
-                let start = || self.clone().send(client.clone(), pending.permits.clone(), interest.1.clone());
+                let start = || self.clone().send(client.clone(), pending.permits.clone(), interest.key.clone());
                 pending.unsent.get_or_insert_with(|| start().boxed().shared()).clone()
             };
             read.await
@@ -139,26 +147,26 @@ impl QueueReader {
             if let Some(pending) = locked(&self.0).get_mut(&key) {
                 pending.unsent = None;
             }
-            read_queue(&client, &key.0, key.1).await
+            read_queue(&client, &key.dir, key.sync).await
         };
         client.call(read).await
     }
 
     /// Counts a caller, and returns the number of others.
     pub(super) fn register(&self, dir: &QueueDir, sync: bool) -> (Interest, usize) {
-        let key = (dir.clone(), sync);
+        let key = ReadKey { dir: dir.clone(), sync };
         let mut all = locked(&self.0);
         let permits = || Arc::new(Semaphore::new(MAX_READS_IN_FLIGHT));
         let pending =
             all.entry(key.clone()).or_insert_with(|| PendingReads { permits: permits(), unsent: None, interested: 0 });
         pending.interested += 1;
-        (Interest(self.clone(), key), pending.interested - 1)
+        (Interest { reader: self.clone(), key }, pending.interested - 1)
     }
 }
 
 impl Drop for Interest {
     fn drop(&mut self) {
-        let Interest(reader, key) = self;
+        let Interest { reader, key } = self;
         let mut all = locked(&reader.0);
         let Some(pending) = all.get_mut(key) else { return };
         pending.interested -= 1;

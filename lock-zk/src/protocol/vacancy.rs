@@ -69,14 +69,20 @@ impl Vacancy {
     }
 }
 
-/// Reads a queue as a quorum knows it, and deletes its ended vacancies. Also returns whether there were any.
-pub(crate) fn current_queue<'a>(cx: &'a Context, dir: &'a QueueDir) -> BoxFuture<'a, Result<(Arc<Queue>, bool)>> {
+/// A queue whose ended vacancies have been deleted.
+pub(crate) struct CurrentQueue {
+    pub(crate) queue: Arc<Queue>,
+    pub(crate) had_ended_vacancies: bool,
+}
+
+/// Reads a queue as a quorum knows it, and deletes its ended vacancies.
+pub(crate) fn current_queue<'a>(cx: &'a Context, dir: &'a QueueDir) -> BoxFuture<'a, Result<CurrentQueue>> {
     Box::pin(async move {
         let own = dir.clone();
         let read = cx.client.read(|client| async move { read_queue(&client, &own, true).await }).await?;
-        let left = without_ended(cx, dir, read.clone()).await?;
-        let had_ended = left.entries.len() < read.entries.len();
-        Ok((left, had_ended))
+        let queue = without_ended(cx, dir, read.clone()).await?;
+        let had_ended_vacancies = queue.entries.len() < read.entries.len();
+        Ok(CurrentQueue { queue, had_ended_vacancies })
     })
 }
 
@@ -85,7 +91,7 @@ pub(crate) fn current_queue<'a>(cx: &'a Context, dir: &'a QueueDir) -> BoxFuture
 pub(crate) async fn observed_queue(cx: &Context, dir: &QueueDir) -> Result<Arc<Queue>> {
     match current_queue(cx, dir).await {
         Err(error) if error.kind() == ErrorKind::Denied => {}
-        current => return current.map(|(queue, _)| queue),
+        current => return Ok(current?.queue),
     }
     let own = dir.clone();
     let queue = cx.client.read(|client| async move { read_queue(&client, &own, true).await }).await?;

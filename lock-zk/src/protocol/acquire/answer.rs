@@ -41,9 +41,9 @@ pub(super) fn answer<'a>(
         let predecessor = queue.predecessor(position);
         let awaited = predecessor.map(|name| Predecessor { path: dir.entry_path(name), end: None, is_adjacent: false });
         entry.update(claim, |entry| entry.predecessor = awaited);
-        let (obstacle, is_waiter) = queue.obstacle(claim.share()).expect("BUG: the queue has this entry");
-        let mut by = cx.obstacle(entry.read_node(obstacle).await?, is_waiter)?;
-        if !is_waiter {
+        let obstacle = queue.obstacle(claim.share()).expect("BUG: the queue has this entry");
+        let mut by = cx.obstacle(entry.read_node(obstacle.name).await?, obstacle.is_waiter)?;
+        if !obstacle.is_waiter {
             session.last_entries.set_holder(&dir.path, by.clone());
         }
         by.ahead = if claim.queues() { Some(u32::try_from(position).unwrap_or(u32::MAX)) } else { None };
