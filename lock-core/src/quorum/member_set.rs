@@ -1,6 +1,7 @@
 //! [`MemberSet`]: this process's view of a quorum's members.
 
 use std::fmt;
+use std::mem::DropGuard;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -57,21 +58,6 @@ struct Retry {
     /// The earliest start of the next refresh; `None` if it may start at once.
     next: Option<Instant>,
     backoff: Backoff,
-}
-
-/// A refresh in progress. Unless it finds all members, its end marks the set as incomplete. Otherwise a refresh that
-/// fails or is cancelled would never be retried.
-struct Refresh<'a> {
-    is_complete: &'a AtomicBool,
-    has_all_members: bool,
-}
-
-impl Drop for Refresh<'_> {
-    fn drop(&mut self) {
-        if !self.has_all_members {
-            self.is_complete.store(false, Ordering::Release);
-        }
-    }
 }
 
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -238,7 +224,13 @@ impl MemberSet {
     async fn refresh(&self, trigger: Trigger) -> Result<()> {
         // Anything suspected from here on is checked by the next call.
         self.is_complete.store(true, Ordering::Release);
-        let mut refresh = Refresh { is_complete: &self.is_complete, has_all_members: false };
+        // Unless this refresh finds all members, its end marks the set as incomplete. Otherwise one that fails or is
+        // cancelled would never be retried.
+        let mut has_all_members = DropGuard::new(false, |has_all_members: bool| {
+            if !has_all_members {
+                self.is_complete.store(false, Ordering::Release);
+            }
+        });
         // Read before the members, whose answers say nothing about a membership that is adopted later.
         let known = self.membership();
         let gathered = self.gather().await;
@@ -265,8 +257,8 @@ impl MemberSet {
             self.membership_of_all(&reachable, &exclusions)?
         };
         self.adopt(membership, lost);
-        refresh.has_all_members = exclusions.iter().all(Option::is_none);
-        drop(refresh);
+        *has_all_members = exclusions.iter().all(Option::is_none);
+        drop(has_all_members);
         self.warn_of_mistakes(&exclusions);
         self.report(exclusions);
         Ok(())

@@ -4,7 +4,6 @@
 //!
 //! The Sentinel client of `redis` does not listen to `+switch-master`.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,7 +41,7 @@ pub(crate) fn watch_sentinels(connector: &Connector) -> Result<JoinSet<()>> {
 }
 
 /// Announces each change of the master that this sentinel has `named`, until the connection fails.
-async fn listen(sentinel: &Connector, service: &str, named: &mut Option<(String, u16)>) -> Option<Infallible> {
+async fn listen(sentinel: &Connector, service: &str, named: &mut Option<(String, u16)>) -> Option<!> {
     let subscriptions = Arc::new(Subscriptions::default());
     let limit = sentinel.config.connect_timeout;
     let switches = subscriptions.add(CHANNEL);
