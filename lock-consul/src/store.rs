@@ -47,7 +47,8 @@ use crate::protocol::{Context, acquire, publish, release, renew, runs, wait};
 ///   behind it.
 /// - Each permit needs a session, and a process opens at most 16 at a time. Far from Consul, a burst of hundreds of
 ///   tries therefore times out. Limit their concurrency to a few dozen.
-/// - `try_acquire_many` can be refused although permits are free.
+/// - In a burst, `try_acquire_many` can fail with `TimedOut` although permits are free. Use `acquire_many` with a
+///   `wait`.
 ///
 /// # Limits
 ///
