@@ -118,6 +118,7 @@ async fn every_call_reports_the_outage_and_connects_once_it_is_over() {
         let Some(during_outage) = call(&locks, number).await else { break };
         assert_eq!(kind(during_outage), Some(ErrorKind::Unavailable), "call {number}");
         server.start();
+        sleep(SECOND).await;
         assert_eq!(kind(call(&locks, number).await.unwrap()), None, "call {number}");
     }
 }
@@ -179,10 +180,96 @@ async fn late_refusal_reaches_callers_until_it_is_repaired() {
     let server = Server::down();
     let locks = server.connect().await.unwrap();
     server.fail_with(Some(ErrorKind::Denied));
+    sleep(SECOND).await;
+    let started = Instant::now();
+    assert_eq!(kind(locks.lock("a").try_acquire().await), Some(ErrorKind::Denied));
+    assert_eq!(started.elapsed(), Duration::ZERO);
     assert_eq!(kind(locks.lock("a").acquire().await), Some(ErrorKind::Denied));
+    assert!((30..32).contains(&started.elapsed().as_secs()), "gave up after {:?}", started.elapsed());
+
     sleep(TTL).await;
+    let attempts = server.attempts();
+    sleep(10 * TTL).await;
+    assert_eq!(server.attempts(), attempts, "an idle handle keeps sending a wrong password");
     server.start();
     assert_eq!(kind(locks.lock("a").acquire().await), None);
+}
+
+/// Makes the call with this number, which waits for the store. Returns `None` past the last.
+async fn waiting_call(locks: &Locks, number: usize) -> Option<Result<()>> {
+    Some(match number {
+        0 => locks.lock("a").acquire().await.map(drop),
+        1 => locks.lock("a").wait(2 * TTL).acquire().await.map(drop),
+        2 => locks.election("a").campaign("me").await.map(drop),
+        3 => locks.semaphore("a", 4).acquire_many(2).await.map(drop),
+        4 => locks.any_of(["a", "b"]).acquire().await.map(drop),
+        5 => locks.all(["a", "b"]).acquire().await.map(drop),
+        6 => locks.lock("a").once_for("id").start().await.map(drop),
+        7 => locks.lock("a").once_per(Period::DAY).start().await.map(drop),
+        _ => return None,
+    })
+}
+
+#[tokio::test(start_paused = true)]
+async fn waits_outlast_a_refusal_that_follows_the_outage() {
+    for number in 0.. {
+        let server = Server::down();
+        let locks = server.connect().await.unwrap();
+        // The call begins during the refusals, so it has seen no outage itself.
+        server.fail_with(Some(ErrorKind::Denied));
+        sleep(5 * SECOND).await;
+        let learn_users = async {
+            sleep(10 * SECOND).await;
+            server.start();
+        };
+        let (Some(outcome), ()) = tokio::join!(waiting_call(&locks, number), learn_users) else { break };
+        assert_eq!(kind(outcome), None, "call {number}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_handle_outlasts_a_refusal_that_follows_the_outage() {
+    let server = Server::down();
+    let locks = server.connect().await.unwrap();
+    server.fail_with(Some(ErrorKind::Denied));
+    sleep(20 * SECOND).await;
+    server.start();
+    sleep(10 * SECOND).await;
+    assert_eq!(kind(locks.require(&Guarantees::NONE)), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn try_waits_at_most_a_second_for_a_silent_store() {
+    for (call_timeout, expected) in [(5 * SECOND, SECOND), (SECOND / 2, SECOND / 2)] {
+        let server = Server::down();
+        let locks = server.connect().call_timeout(call_timeout).await.unwrap();
+        *server.0.login_time.lock().unwrap() = 10 * TTL;
+        let mut longest = Duration::ZERO;
+        for _ in 0..20 {
+            let started = Instant::now();
+            assert!(locks.lock("a").try_acquire().await.unwrap_err().is_retryable());
+            longest = longest.max(started.elapsed());
+            sleep(SECOND).await;
+        }
+        assert_eq!(longest, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn attempts_pause_for_a_second_after_each_failure() {
+    for failure in [ErrorKind::Unavailable, ErrorKind::Denied, ErrorKind::TooWeak] {
+        let server = Server::down();
+        let locks = server.connect().await.unwrap();
+        server.fail_with(Some(failure));
+        *server.0.login_time.lock().unwrap() = SECOND / 2;
+        let started = Instant::now();
+        while started.elapsed() < 15 * SECOND {
+            locks.lock("a").try_acquire().await.unwrap_err();
+            sleep(SECOND / 100).await;
+        }
+        // An attempt and its pause take a second and a half.
+        assert!((9..=11).contains(&server.attempts()), "{} attempts after {failure:?}", server.attempts());
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -226,11 +313,12 @@ async fn callers_share_an_attempt_that_outlasts_them() {
     let locks = server.connect().await.unwrap();
     *server.0.login_time.lock().unwrap() = 8 * SECOND;
     server.start();
+    sleep(SECOND).await;
     let tries: Vec<_> = (0..100).map(|number| tokio::spawn(locks.lock(number.to_string()).try_acquire())).collect();
     for tried in tries {
         assert_eq!(kind(tried.await.unwrap()), Some(ErrorKind::TimedOut));
     }
-    assert_eq!(kind(locks.lock("a").try_acquire().await), None);
+    assert_eq!(kind(locks.lock("a").acquire().await), None);
     assert_eq!(server.attempts(), 2);
 }
 
@@ -258,6 +346,7 @@ async fn deferred_move_holds_both_stores_and_carries_over() {
     let locks = server.connect().move_from("memory:deferred-move").await.unwrap();
     assert_eq!(locks.realm().as_str(), "memory:unconnected");
     server.start();
+    sleep(SECOND).await;
     assert!(locks.carry_over(CarryOver::new()).await.unwrap().is_complete());
     let _guard = locks.lock("a").acquire().await.unwrap();
     for other in [old, server.other_process()] {

@@ -56,7 +56,8 @@ pub struct Connect<G: Guard = LockGuard> {
 
 impl Connect {
     pub(crate) fn new(registry: Registry, url: Result<StoreUrl>) -> Connect {
-        let (settings, least) = (Settings::default(), Vec::new());
+        let settings = Settings::default();
+        let least = Vec::new();
         Connect {
             registry,
             url,
@@ -83,9 +84,13 @@ impl Connect {
     /// Returns a handle even if the store is unavailable, so that a service can start during an outage.
     ///
     /// The usual attempt is made first, and only a [retryable](Error::is_retryable) failure is deferred. The handle then
-    /// connects in the background, or at its next call. Until then, calls fail or wait as in any outage, and
-    /// [`Locks::guarantees`] promises nothing. If the store turns out to refuse the login, or to lack a
-    /// [required](Connect::require) guarantee, each call fails with that error.
+    /// connects in the background, or at its next call, with a second between two attempts. Until then, calls fail or
+    /// wait as in any outage, and [`Locks::guarantees`] promises nothing. A call that does not wait gives an attempt one
+    /// second, so it can still fail just after a distant store has returned.
+    ///
+    /// If the store turns out to refuse the login, or to lack a [required](Connect::require) guarantee, each call fails
+    /// with that error. A call that waits first retries a refused login for 30 seconds, because a server that is
+    /// starting may not know its users yet.
     ///
     /// A mistyped host looks like an outage. It shows only in the log, and in the errors of calls.
     ///

@@ -7,23 +7,28 @@ use super::shared::Engine;
 use crate::support::observe::Verb;
 use crate::support::retry::Retry;
 use crate::support::runtime;
-use crate::types::{Effect, Error, Result};
+use crate::types::Result;
+
+/// How long a call waits for an attempt to connect. An attempt at a silent server takes over ten seconds, whereas a
+/// connected store's own timeouts usually end a call after about one.
+const MAX_ATTEMPT_WAIT: Duration = Duration::from_secs(1);
 
 impl Engine {
-    /// Returns at once if the store is connected. Otherwise it awaits one attempt, for at most the call timeout.
+    /// Returns at once if the store is connected. Otherwise it briefly awaits one attempt, which continues without it.
     pub(crate) async fn connected(&self) -> Result<()> {
         let Some(deferred) = self.store.unconnected() else { return Ok(()) };
+        let limit = self.call_timeout.min(MAX_ATTEMPT_WAIT);
         // Boxed, so that it does not enlarge the future of every call.
         let attempt = Box::pin(async {
             // Measured like a request, so that the alerts on failing calls also see this outage.
             let timer = self.meter.call(Verb::Request);
-            let answer = tokio::time::timeout(self.call_timeout, deferred.connect()).await.ok();
+            let answer = tokio::time::timeout(limit, deferred.connect()).await.ok();
             timer.ended(answer.as_ref());
             answer
         });
         match runtime::on_any_runtime(attempt).await {
             Some(outcome) => outcome,
-            None => Err(Error::no_answer("connecting to the store", self.call_timeout, Effect::None)),
+            None => Err(deferred.still_connecting(limit)),
         }
     }
 
@@ -42,12 +47,15 @@ impl Engine {
     }
 
     async fn retry_connection(&self, wanted: &AcquireRequest) -> Result<()> {
-        let mut retry = match wanted.wait_limit {
+        let retry = match wanted.wait_limit {
             WaitLimit::None => Retry::new(Some(Duration::ZERO)),
             WaitLimit::For(limit) => Retry::new(Some(limit)),
             WaitLimit::Unlimited if wanted.is_standby => Retry::new(None),
             WaitLimit::Unlimited => Retry::new(None).outage_limit(wanted.ttl + wanted.lock_delay),
         };
+        // The handle began with an outage, even if this call has not seen it. A server that is starting may refuse
+        // everybody until it knows its users, as Kubernetes does.
+        let mut retry = retry.had_access(true);
         let mut counted = None;
         while let Err(error) = self.connected().await {
             let delay = retry.next_delay(&error)?;

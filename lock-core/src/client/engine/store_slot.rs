@@ -13,16 +13,21 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tracing::instrument::WithSubscriber as _;
 
 use super::lifecycle::{Lifecycle, Phase};
 use crate::contract::{
     Attempt, BreakMode, Claim, Contention, Eviction, LockStore, ReleaseOutcome, RenewalBatch, StoreCall,
 };
-use crate::support::retry::Backoff;
+use crate::support::retry::{Backoff, Retry};
 use crate::support::{erased, runtime};
 use crate::types::sync::locked;
 use crate::types::{Error, ErrorKind, Guarantees, HeldBy, LockName, Realm, Result, Space};
+
+/// How long the calls after a failed attempt get its error, instead of making another. Otherwise a busy service would
+/// send a connection or a login to the server for each of its calls.
+const ATTEMPT_PAUSE: Duration = Duration::from_secs(1);
 
 /// The store of a move, for [`Locks::carry_over`](crate::Locks::carry_over). Its type belongs to a later layer.
 pub(crate) type ErasedMove = Arc<dyn Any + Send + Sync>;
@@ -47,9 +52,21 @@ pub(crate) struct Deferred {
     opener: Opener,
     opened: OnceLock<OpenStore>,
     placeholder: Arc<dyn LockStore>,
-    last_failure: Mutex<Error>,
+    last_failure: Mutex<Failure>,
     /// The latest attempt, which drops the sender when it ends.
     attempt: Mutex<watch::Receiver<()>>,
+}
+
+/// How an attempt has failed.
+struct Failure {
+    error: Error,
+    ended_at: Instant,
+}
+
+impl Failure {
+    fn now(error: Error) -> Failure {
+        Failure { error, ended_at: Instant::now() }
+    }
 }
 
 impl StoreSlot {
@@ -61,7 +78,7 @@ impl StoreSlot {
             opener,
             opened: OnceLock::new(),
             placeholder: Arc::new(Unconnected { realm: Realm::new(format!("{kind}:unconnected")) }),
-            last_failure: Mutex::new(failure),
+            last_failure: Mutex::new(Failure::now(failure)),
             attempt: Mutex::new(ended_attempt),
         }))
     }
@@ -81,7 +98,7 @@ impl StoreSlot {
     /// Fails unless the store is connected, without making an attempt.
     pub(crate) fn require_connected(&self) -> Result<()> {
         let Some(deferred) = self.unconnected() else { return Ok(()) };
-        let failure = locked(&deferred.last_failure).clone();
+        let failure = deferred.last_error();
         if !failure.is_retryable() {
             return Err(failure);
         }
@@ -114,6 +131,8 @@ impl StoreSlot {
 }
 
 async fn keep_connecting(deferred: Weak<Deferred>, lifecycle: Arc<Lifecycle>) {
+    // `retry` only decides when to give up. No caller waits for this loop, so it is slower and reports nothing.
+    let mut retry = Retry::for_holder(None).had_access(true);
     let mut backoff = Backoff::slow();
     loop {
         tokio::time::sleep(backoff.next_jittered()).await;
@@ -121,30 +140,43 @@ async fn keep_connecting(deferred: Weak<Deferred>, lifecycle: Arc<Lifecycle>) {
         if lifecycle.has_reached(Phase::Draining) {
             return;
         }
-        match deferred.connect().await {
-            Err(error) if error.is_retryable() => {}
-            // A refusal needs an operator. Each call still tries again, and so finds the repair.
-            Ok(()) | Err(_) => return,
+        let Err(error) = deferred.connect().await else { return };
+        if retry.next_delay(&error).is_err() {
+            // A lasting refusal needs an operator. Calls still try again, and so find the repair.
+            return;
         }
     }
 }
 
 impl Deferred {
-    /// Awaits the attempt in progress, or a new one.
+    /// Awaits the attempt in progress, or a new one. During the pause after a failure, it returns that failure.
     pub(super) async fn connect(self: &Arc<Self>) -> Result<()> {
         let mut attempt = self.join_attempt()?;
         // Nothing is ever sent, so this returns when the attempt ends.
         let _ = attempt.changed().await;
         match self.opened.get() {
             Some(_) => Ok(()),
-            None => Err(locked(&self.last_failure).clone()),
+            None => Err(self.last_error()),
         }
+    }
+
+    /// The error of a call that has `waited` for an attempt in vain. It may never see an attempt end, so this includes
+    /// the previous one's error, which has the address and the remedy.
+    pub(super) fn still_connecting(&self, waited: Duration) -> Error {
+        let previous = self.last_error();
+        let text = format!("connecting to the store timed out after {waited:?}; the last attempt failed: {previous}");
+        Error::refused(ErrorKind::TimedOut, text)
+    }
+
+    fn last_error(&self) -> Error {
+        locked(&self.last_failure).error.clone()
     }
 
     fn join_attempt(self: &Arc<Self>) -> Result<watch::Receiver<()>> {
         let mut attempt = locked(&self.attempt);
         let has_ended = attempt.has_changed().is_err();
-        if has_ended && self.opened.get().is_none() {
+        let is_paused = locked(&self.last_failure).ended_at.elapsed() < ATTEMPT_PAUSE;
+        if has_ended && !is_paused && self.opened.get().is_none() {
             let (running, receiver) = watch::channel(());
             let deferred = self.clone();
             // In a task, because a first connection can take longer than any caller waits.
@@ -165,8 +197,8 @@ impl Deferred {
                 tracing::info!("connected to the store");
             }
             Err(error) => {
-                let previous = std::mem::replace(&mut *locked(&self.last_failure), error.clone());
-                if !error.is_retryable() && error.kind() != previous.kind() {
+                let previous = std::mem::replace(&mut *locked(&self.last_failure), Failure::now(error.clone()));
+                if !error.is_retryable() && error.kind() != previous.error.kind() {
                     tracing::warn!(%error, "the store cannot be used");
                 }
             }

@@ -21,7 +21,7 @@ use crate::types::{Error, ErrorKind, Result};
 /// | an outage | without end, or for the [outage limit](Retry::outage_limit) |
 /// | a silent pooler | like an outage, but slowly |
 /// | a full server | without end, and slowly |
-/// | a refusal of access | for [`DENIAL_LIMIT`], if the caller has had access |
+/// | a refusal of access | for 30 seconds, if the caller has had access |
 /// | anything else | never |
 #[derive(Clone, Debug)]
 pub struct Retry {
@@ -90,6 +90,8 @@ impl Retry {
 
     /// Sets whether the store has admitted this caller before. A refusal of access may then be temporary: a server
     /// that is starting may not know its users yet, and a password may be in rotation.
+    ///
+    /// A wait for a first connection sets it after an outage, because that server may be starting too.
     #[must_use]
     pub fn had_access(self, had_access: bool) -> Retry {
         Retry { had_access, ..self }
