@@ -14,6 +14,7 @@ mod denied_access;
 mod engine;
 mod events;
 mod fixture;
+mod foreign_urls;
 mod jobs;
 #[cfg(all(feature = "metrics", feature = "test-util"))]
 mod metrics;

@@ -36,7 +36,7 @@ struct Shown<'a> {
 impl fmt::Display for Shown<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let url = self.url;
-        write!(f, "{}:", url.scheme)?;
+        write!(f, "{}{}:", url.jdbc_prefix(), url.scheme)?;
         if !url.members.is_empty() {
             write!(f, " ( {} )", url.members.iter().map(ToString::to_string).collect::<Vec<_>>().join(" | "))?;
         }

@@ -24,7 +24,7 @@ impl StoreUrl {
     /// [members](crate::Profile::members) of a quorum.
     pub fn reveal(&self) -> String {
         let encoded = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
-        let mut text = format!("{}:", self.scheme);
+        let mut text = format!("{}{}:", self.jdbc_prefix(), self.scheme);
         if !self.hosts.is_empty() || self.user.is_some() {
             text += "//";
         }

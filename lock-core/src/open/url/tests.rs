@@ -30,7 +30,7 @@ fn hosts_ports_login_and_keys_are_read() {
 fn the_forms_of_other_clients_are_read() {
     for (other, own) in [
         ("\u{feff} redis://h/2\r\n", "redis://h/2"),
-        ("jdbc:postgresql://h/db?user=me@there", "postgresql://h/db?user=me%40there"),
+        ("jdbc:postgresql://h/db?user=me@there", "jdbc:postgresql://h/db?user=me%40there"),
         ("postgresql+psycopg://h/db", "postgresql://h/db"),
         ("mysql2://h/db", "mysql://h/db"),
         ("valkeys://h", "rediss://h"),
