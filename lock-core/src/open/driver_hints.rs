@@ -17,14 +17,18 @@ pub struct DriverHints {
     pub tls_parameter: Option<&'static str>,
 }
 
+impl DriverHints {
+    pub(super) const DEFAULT: DriverHints = DriverHints {
+        realm_kind: None,
+        opens_lazily: false,
+        selected_by: "address and prefix",
+        has_host_and_port: true,
+        tls_parameter: None,
+    };
+}
+
 impl Default for DriverHints {
     fn default() -> DriverHints {
-        DriverHints {
-            realm_kind: None,
-            opens_lazily: false,
-            selected_by: "address and prefix",
-            has_host_and_port: true,
-            tls_parameter: None,
-        }
+        DriverHints::DEFAULT
     }
 }

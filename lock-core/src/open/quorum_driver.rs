@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
+use super::driver_hints::DriverHints;
 use super::old_store::require_any_used;
 use super::registry::{Driver, Registry, StoreKind};
 use super::url::StoreUrl;
@@ -20,12 +21,13 @@ use crate::types::{Clock, ClockKind, Error, Expiry, Fault, Faults, Guarantees, R
 pub struct QuorumDriver {
     kind: StoreKind,
     member: &'static str,
+    hints: DriverHints,
 }
 
 impl QuorumDriver {
     /// Creates a driver of this kind whose members use the given scheme.
     pub const fn new(kind: StoreKind, member: &'static str) -> QuorumDriver {
-        QuorumDriver { kind, member }
+        QuorumDriver { kind, member, hints: DriverHints { realm_kind: Some(StoreUrl::QUORUM), ..DriverHints::DEFAULT } }
     }
 
     /// The driver of `redlock://h1,h2,h3`, whose members are `redis://h1`, `redis://h2` and
@@ -51,7 +53,10 @@ impl QuorumDriver {
                 .offers(OFFERS),
             provided: "if every member persists every write, and none has a replica that can take over",
         };
-        QuorumDriver::new(kind, "redis")
+        let mut driver = QuorumDriver::new(kind, "redis");
+        driver.hints.selected_by = "prefix and database number";
+        driver.hints.tls_parameter = Some("tls=true");
+        driver
     }
 
     fn members(&self, url: &StoreUrl) -> Result<Vec<StoreUrl>> {
@@ -73,6 +78,10 @@ impl QuorumDriver {
 impl Driver for QuorumDriver {
     fn kind(&self) -> StoreKind {
         self.kind
+    }
+
+    fn hints(&self) -> DriverHints {
+        self.hints
     }
 
     /// Each member's driver decides whether it uses credentials.

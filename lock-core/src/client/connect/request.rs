@@ -155,7 +155,7 @@ impl ConnectRequest {
         registry.move_side = Some(side.clone());
         let opening = open_used(&registry, url, &self.settings.clock, self.existing);
         match self.finish_opening(url, limit, Box::pin(opening)).await {
-            Err(error) if is_unused(&error) => Err(Error::invalid_config(describe_unused(url))),
+            Err(error) if is_unused(&error) => Err(Error::invalid_config(describe_unused(&self.registry, url))),
             opened => opened,
         }
     }
@@ -174,9 +174,12 @@ impl ConnectRequest {
         limit: Duration,
         opening: BoxFuture<'_, Result<Arc<dyn LockStore>>>,
     ) -> Result<Arc<dyn LockStore>> {
+        // With several hosts and a `connect_timeout`, this limit can expire before the last attempt has explained its
+        // failure. A paused pooler is then reported as an unreachable server.
         let late = || Err(Error::no_answer(url, limit, Effect::None));
         let (opened, store_hint) = TimeoutHint::collect(timeout_except_login(limit, opening)).await;
-        let store = opened.unwrap_or_else(late).map_err(|error| add_timeout_hint(error, url.scheme(), store_hint))?;
+        let opened = opened.unwrap_or_else(late);
+        let store = opened.map_err(|error| add_timeout_hint(error, &self.registry, url, store_hint))?;
         for least in &self.least {
             self.registry.require(url.scheme(), &*store, least)?;
         }
@@ -186,22 +189,24 @@ impl ConnectRequest {
 
 /// Adds a hint to a connection timeout. A server that has never answered is usually of another kind, or it and the URL
 /// disagree about TLS.
-fn add_timeout_hint(error: Error, scheme: &str, store_hint: Option<String>) -> Error {
-    match error.kind() {
-        ErrorKind::TimedOut if runtime::is_clock_of_test() => {
-            let text = format!("{error}; tokio's clock is paused, which works only with in-memory stores");
-            Error::refused(ErrorKind::TimedOut, text).with_causes_of(&error)
-        }
-        // The address is right, and the store has given the remedy.
-        ErrorKind::TimedOut if error.has_cause(Cause::SilentAfterLogin) => error,
-        ErrorKind::TimedOut if store_hint.is_some() => error.with_timeout_hint(store_hint),
-        // The URLs of these stores have no host and port.
-        ErrorKind::TimedOut if !["az", "kubernetes", "quorum", "s3", "sqlite"].contains(&scheme) => {
-            let text = format!("{error}; check that a {scheme}: server is listening at this host and port");
-            Error::refused(ErrorKind::TimedOut, text).with_causes_of(&error)
-        }
-        _ => error,
+fn add_timeout_hint(error: Error, registry: &Registry, url: &StoreUrl, store_hint: Option<String>) -> Error {
+    if error.kind() != ErrorKind::TimedOut {
+        return error;
     }
+    if runtime::is_clock_of_test() {
+        return error.reworded(format!("{error}; tokio's clock is paused, which works only with in-memory stores"));
+    }
+    if error.has_cause(Cause::SilentAfterLogin) {
+        // The address is right, and the store has given the remedy.
+        return error;
+    }
+    if store_hint.is_some() {
+        return error.with_timeout_hint(store_hint);
+    }
+    if !registry.hints(url).has_host_and_port {
+        return error;
+    }
+    error.reworded(format!("{error}; check that a {}: server is listening at this host and port", url.scheme()))
 }
 
 /// Default call timeout for this URL. It is not shorter than the sum of the timeouts in the URL,
