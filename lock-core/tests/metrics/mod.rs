@@ -4,6 +4,7 @@ mod cost;
 mod counts;
 mod held;
 mod page;
+mod recorders;
 mod scraped;
 mod waiters;
 

@@ -13,15 +13,26 @@ use crate::types::{Clock, LossReason, Moment, Result};
 /// The lock metrics of one store. Clones share them.
 ///
 /// The handles for the store and each class are created once, so an event costs one atomic addition and no
-/// allocation. They are created only when a recorder is installed; earlier events are never counted.
+/// allocation.
+///
+/// A handle belongs to the recorder that has made it, and until a recorder is installed, the facade's placeholder makes
+/// handles that do nothing. The facade does not say which is which. So each recorder gets its own handles, and one that
+/// is installed late counts the events from then on.
 #[derive(Clone)]
 pub(crate) struct Meter(Arc<Inner>);
 
 struct Inner {
     labels: LabelSet,
-    store: OnceLock<Arc<StoreMetrics>>,
+    first: OnceLock<Box<Handles>>,
+}
+
+/// The handles that one recorder has made. They form a list that only grows, so that reading it takes no lock.
+struct Handles {
+    recorder_address: usize,
+    store: Arc<StoreMetrics>,
     /// There are few classes, so a linear search beats hashing.
     classes: Mutex<Vec<(&'static str, ClassMeter)>>,
+    next: OnceLock<Box<Handles>>,
 }
 
 /// Outcomes of a call to a store, as labels.
@@ -55,53 +66,57 @@ impl Meter {
     /// Metrics of the locks of a store of this kind.
     pub(crate) fn new(store_kind: &str) -> Meter {
         let labels = labels!("store" => store_kind.to_owned());
-        Meter(Arc::new(Inner { labels, store: OnceLock::new(), classes: Mutex::default() }))
+        Meter(Arc::new(Inner { labels, first: OnceLock::new() }))
     }
 
     /// Metrics of the locks of this class.
     pub(crate) fn class(&self, class: &'static str) -> ClassMeter {
-        let Some(store) = self.store() else { return ClassMeter::none() };
-        let mut classes = locked(&self.0.classes);
+        let handles = self.handles();
+        let mut classes = locked(&handles.classes);
         if let Some((_, known)) = classes.iter().find(|(known, _)| *known == class) {
             return known.clone();
         }
-        let made = ClassMeter(Some(Arc::new(ClassMetrics::new(store, class))));
+        let made = ClassMeter(Some(Arc::new(ClassMetrics::new(&handles.store, class))));
         classes.push((class, made.clone()));
         made
     }
 
     /// Measures a call to the store that begins now.
     pub(crate) fn call(&self, verb: Verb) -> CallTimer<'_> {
-        CallTimer::start(self.store(), verb)
+        CallTimer::start(Some(&self.handles().store), verb)
     }
 
     pub(super) fn count_retry(&self) {
-        if let Some(store) = self.store() {
-            store.retries.increment(1);
-        }
+        self.handles().store.retries.increment(1);
     }
 
     pub(super) fn count_outage(&self) {
-        if let Some(store) = self.store() {
-            store.outages.increment(1);
-        }
+        self.handles().store.outages.increment(1);
     }
 
     pub(super) fn count_break(&self) {
-        if let Some(store) = self.store() {
-            store.breaks.increment(1);
-        }
+        self.handles().store.breaks.increment(1);
     }
 
-    fn store(&self) -> Option<&Arc<StoreMetrics>> {
-        let Inner { store, labels, .. } = &*self.0;
-        store.get().or_else(|| has_recorder().then(|| store.get_or_init(|| Arc::new(StoreMetrics::new(labels)))))
+    /// The handles of the current recorder.
+    fn handles(&self) -> &Handles {
+        let recorder_address = metrics::with_recorder(|recorder| std::ptr::from_ref(recorder).addr());
+        let mut slot = &self.0.first;
+        loop {
+            let handles = slot.get_or_init(|| Box::new(Handles::new(recorder_address, &self.0.labels)));
+            if handles.recorder_address == recorder_address {
+                return handles;
+            }
+            slot = &handles.next;
+        }
     }
 }
 
-/// True if a recorder is installed. The facade's no-op placeholder is recognisable only by having no data.
-fn has_recorder() -> bool {
-    metrics::with_recorder(|recorder| size_of_val(recorder) > 0)
+impl Handles {
+    fn new(recorder_address: usize, labels: &LabelSet) -> Handles {
+        let store = Arc::new(StoreMetrics::new(labels));
+        Handles { recorder_address, store, classes: Mutex::default(), next: OnceLock::new() }
+    }
 }
 
 impl StoreMetrics {
@@ -222,7 +237,7 @@ impl<'m> CallTimer<'m> {
     }
 }
 
-/// Metrics of the locks of one class; none if there was no recorder.
+/// Metrics of the locks of one class, or none for a request that is only a step of another.
 #[derive(Clone)]
 pub(crate) struct ClassMeter(Option<Arc<ClassMetrics>>);
 
