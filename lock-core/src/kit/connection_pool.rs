@@ -136,7 +136,6 @@ impl<C: Connector> ConnectionPool<C> {
     /// # Cancel safety
     ///
     /// As for `acquire`.
-    #[doc(hidden)]
     pub async fn acquire_unchecked(self: &Arc<Self>) -> Result<PooledConnection<C>> {
         let turn = permit_of(&self.queue).await;
         self.acquire_next(Some(turn), Duration::MAX).await
