@@ -26,7 +26,8 @@ pub fn certificate_refusal(failure: &str) -> Option<String> {
 }
 
 /// Adds a likely reason to a retryable failure of opening a store over TLS. In TLS 1.3 a server refuses a
-/// client after the client's handshake has ended, so that the client may see a broken connection only.
+/// client after the client's handshake has ended, so that the client may see a broken connection only. Without
+/// the server's reason, the error remains an outage.
 pub fn suggest_certificate(error: Error) -> Error {
     if error.is_retryable() {
         error.reworded(format!("{error}; if the server is up, check the client certificate"))

@@ -1,7 +1,5 @@
 //! [`ParameterTable`]: the URL parameters of a store's other clients.
 
-use std::convert::Infallible;
-
 /// What a parameter of another client means here.
 #[derive(Clone, Copy, Debug)]
 pub enum Meaning<R> {
@@ -17,7 +15,7 @@ pub enum Meaning<R> {
 
 /// Meanings, each with a space-separated list of patterns: `name`, `name=value` or `prefix*`.
 #[derive(Clone, Copy, Debug)]
-pub struct ParameterTable<R: 'static = Infallible>(pub &'static [(Meaning<R>, &'static str)]);
+pub struct ParameterTable<R: 'static = !>(pub &'static [(Meaning<R>, &'static str)]);
 
 impl<R: Copy + 'static> ParameterTable<R> {
     /// Every pattern with its meaning, in the order of the table.

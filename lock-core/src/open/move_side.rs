@@ -31,7 +31,8 @@ impl MoveSide {
 
     /// Adds a store that was just opened, unless the other side has it.
     pub(crate) fn add(&self, url: &StoreUrl, realm: Realm) -> Result<()> {
-        let (mut opened, url) = (locked(&self.opened), url.to_string());
+        let mut opened = locked(&self.opened);
+        let url = url.to_string();
         let Some((_, is_old, other)) = opened.stores.iter().find(|(known, ..)| *known == realm) else {
             opened.stores.push((realm, self.is_old, url));
             return Ok(());

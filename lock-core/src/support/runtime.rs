@@ -95,6 +95,10 @@ pub(crate) fn is_ending(runtime: &Handle) -> bool {
 }
 
 /// True if tokio's clock was paused, and so is not the system's.
+///
+/// A running clock is never taken for a paused one. The opposite can happen where the system's clock is coarse, if the
+/// call falls into the one step in which both clocks agree: 100 ns on Windows. Background work then runs in real time,
+/// so the test can time out or lose its leases.
 pub(crate) fn is_clock_of_test() -> bool {
     // Only a running clock can enclose two readings of the system's. One reading could equal a paused clock, which
     // the system's overtakes now and then.
@@ -184,7 +188,8 @@ fn is_complete(current: Id) -> bool {
     complete
 }
 
-/// Tokio reports only by a panic that a runtime has no timers or sockets.
+/// Tokio reports only by a panic that a runtime has no timers or sockets. That panic is printed although it is caught,
+/// and it is fatal with `panic = "abort"`.
 fn probe() -> bool {
     catch_unwind(AssertUnwindSafe(|| {
         drop(tokio::time::sleep(Duration::ZERO));

@@ -124,10 +124,7 @@ impl HolderInfo {
 
     /// A process on a host, with a free text; control characters become spaces.
     pub fn new(host: impl Into<String>, pid: u32, text: &str) -> HolderInfo {
-        let mut cut = text.len().min(Self::MAX_TEXT_BYTES);
-        while !text.is_char_boundary(cut) {
-            cut -= 1;
-        }
+        let cut = text.floor_char_boundary(Self::MAX_TEXT_BYTES);
         let text = text[..cut].chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
         HolderInfo { host: host.into(), pid, text }
     }

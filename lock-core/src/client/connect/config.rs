@@ -140,23 +140,30 @@ pub enum Purpose {
     Correctness,
 }
 
-/// Requirements on a store. A requirement that is not set is not checked.
+/// Requirements on a store: a profile's `require` table, whose keys are these fields. A requirement that is not set is
+/// not checked.
+///
+/// A limit that the server does not reveal at connect, as can happen with ZooKeeper's `maxSessionTimeout`, is checked at
+/// the first acquire.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub struct Require {
-    /// Faults that the record of a held lock must survive, such as `["crash", "failover"]`.
+    /// Faults that the record of a held lock must survive: a list of `"crash"`, `"power-loss"`, `"fail-over"`,
+    /// `"minority-loss"`, `"clock-step"`, `"pause"` and `"restore"`.
     pub records_survive: Faults,
     /// Faults that the order of fencing tokens must survive; an empty list requires only that there
     /// are tokens.
     pub tokens_survive: Option<Faults>,
     /// How a lease must end, such as `{ ttl = "boot-time" }` or `"connection"`.
     pub expiry: Option<Expiry>,
-    /// How waiters must learn that a lock may be free, such as `"queued"`.
+    /// How waiters must learn that a lock may be free: at least `"polled"`, `"notified"` or `"queued"` (fair across
+    /// processes).
     pub waiting: Option<WaitStyle>,
-    /// Features that the store must support beyond exclusive locks, such as `["read", "permits"]`.
+    /// Features that the store must support beyond exclusive locks: a list of `"read"`, `"permits"`, `"downgrade"`,
+    /// `"upgrade"`, `"publish"` (elections) and `"linger"` (`hold_at_least`).
     pub offers: Offers,
-    /// True if the store must keep run records.
+    /// True if the store must keep run records, as scheduled jobs need.
     pub run_records: bool,
     /// Requirements on leases, such as `{ longest-ttl = "30m", outlives-process = true }`.
     pub leases: LeaseNeeds,
@@ -395,14 +402,18 @@ impl Profile {
 fn parse_url(text: &str) -> Result<StoreUrl> {
     let url: StoreUrl = text.parse()?;
     let relative = url.path().strip_prefix('/').filter(|path| !path.starts_with('/'));
-    if let Some(relative) = relative.filter(|_| text.trim_start().starts_with("sqlite:///")) {
+    if let Some(relative) = relative
+        && text.trim_start().starts_with("sqlite:///")
+    {
         // Other clients write absolute paths this way, so check which reading fits the file system.
         let directory = Path::new(relative).parent().unwrap_or(Path::new(""));
-        let [here, in_root] = [".", "/"].map(|base| Path::new(base).join(directory).canonicalize().ok());
-        if in_root.is_none() || here.is_some() && here != in_root {
+        let here = Path::new(".").join(directory).canonicalize().ok();
+        let in_root = Path::new("/").join(directory).canonicalize().ok();
+        let fits_relative_reading = here.is_some() && here != in_root;
+        if in_root.is_none() || fits_relative_reading {
             warn_of_other_locks(format_args!(
                 "sqlite:///{relative} is the absolute path /{relative}, not a relative one as in SQLAlchemy; write \
-                 sqlite:{relative} or sqlite:/{relative}"
+                 sqlite: and the file's absolute path, with one slash"
             ));
         }
     }

@@ -69,7 +69,8 @@ impl CredentialHelper {
 async fn output(mut command: Command) -> Result<Vec<u8>, String> {
     let cannot_run = |error: io::Error| format!("cannot be run ({error}); install it, or give its full path");
     let mut child = command.spawn().map_err(cannot_run)?;
-    let (stdout, mut running) = (child.stdout.take().expect("BUG: the output is piped"), KillOnDrop(Some(child)));
+    let stdout = child.stdout.take().expect("BUG: the output is piped");
+    let mut running = KillOnDrop(Some(child));
     let (sender, output) = oneshot::channel();
     let read = move || {
         let mut bytes = Vec::new();

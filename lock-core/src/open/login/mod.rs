@@ -87,7 +87,9 @@ impl<T: Clone + Send + Sync + 'static> Login<T> {
     where
         F: Future<Output = Result<(T, Renewal)>> + Send + 'static,
     {
-        let (background, mut first, mut task) = (runtime::background()?, JoinSet::new(), JoinSet::new());
+        let background = runtime::background()?;
+        let mut first = JoinSet::new();
+        let mut task = JoinSet::new();
         first.spawn_on(fetch(true), &background);
         let fetched = time_limit::untimed(first.join_next()).await.and_then(Result::ok);
         let (credentials, renewal) =

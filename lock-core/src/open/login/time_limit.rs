@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::future::poll_fn;
+use std::mem::DropGuard;
 use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
@@ -21,7 +22,8 @@ tokio::task_local! {
 
 /// Returns `None` if `opening` takes longer than `limit`, before or after its login.
 pub(crate) async fn timeout_except_login<T>(limit: Duration, opening: impl Future<Output = T>) -> Option<T> {
-    let (mut opening, mut deadline) = (pin!(opening), pin!(sleep(limit)));
+    let mut opening = pin!(opening);
+    let mut deadline = pin!(sleep(limit));
     let timed = poll_fn(|context| {
         if let Poll::Ready(opened) = opening.as_mut().poll(context) {
             return Poll::Ready(Some(opened));
@@ -41,16 +43,11 @@ pub(crate) async fn timeout_except_login<T>(limit: Duration, opening: impl Futur
 
 /// Suspends the enclosing [`timeout_except_login`] of this task, if there is one.
 pub(super) async fn untimed<T>(login: impl Future<Output = T>) -> T {
-    struct Restart;
-
-    impl Drop for Restart {
-        fn drop(&mut self) {
-            let _ = TIMER.try_with(|timer| timer.set(Timer::Restarting));
-        }
-    }
-
     let _ = TIMER.try_with(|timer| timer.set(Timer::Suspended));
-    let _restart = Restart;
+    // The limit also applies again if the login is cancelled.
+    let _restart = DropGuard::new((), |()| {
+        let _ = TIMER.try_with(|timer| timer.set(Timer::Restarting));
+    });
     login.await
 }
 

@@ -84,7 +84,8 @@ impl Tls {
 }
 
 fn load_identity(certificate: &mut PemFile, key: &mut PemFile) -> Result<()> {
-    let (der, mut chain) = (private_key(key)?, certificates(certificate)?);
+    let der = private_key(key)?;
+    let mut chain = certificates(certificate)?;
     // Without a provider, the client uses another TLS library, which checks the pair itself.
     if let Ok(provider) = Tls::provider() {
         let own = find_own_certificate(&chain, &der, certificate, key, &provider)?;

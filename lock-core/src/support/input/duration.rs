@@ -19,7 +19,9 @@ pub fn check_duration(key: &str, value: Duration, range: &RangeInclusive<Duratio
     if range.contains(&value) {
         return Ok(());
     }
-    let (value, least, most) = (shown(value), shown(*range.start()), shown(*range.end()));
+    let value = shown(value);
+    let least = shown(*range.start());
+    let most = shown(*range.end());
     Err(Error::invalid_config(format!("{key}={value} is out of range: expected {least} to {most}")))
 }
 

@@ -10,6 +10,9 @@ use percent_encoding::percent_decode_str;
 pub(crate) const HIDDEN: &str = "***";
 
 /// Schemes of the stores and of their other clients, without suffixes such as `s` and `+unix`.
+///
+/// A new store needs no entry, because a password and secret parameters are hidden for every scheme. For these, a
+/// malformed login is hidden too. The list cannot come from the drivers: a text may name a store that is not compiled in.
 const STORES: [&str; 20] = [
     "az",
     "consul",
@@ -189,6 +192,9 @@ fn login(store: Option<&str>, text: &str) -> Option<Range<usize>> {
 }
 
 /// The position after the first colon of an authority without `@`, unless that colon belongs to a host.
+///
+/// An unencoded password that begins with digits and a `?` reads as a port and parameters, so it is shown if its URL is
+/// misplaced as a lock name or command. In a URL that is not a store's, a `/` after the digits has the same effect.
 fn start_of_password(authority: &str) -> Option<usize> {
     let (host, rest) = authority.split_once(':')?;
     let port = rest.split(|c: char| !c.is_alphanumeric()).next().unwrap_or_default();
@@ -231,7 +237,8 @@ fn is_key_letter(letter: char) -> bool {
 pub(crate) fn hide(text: &str, spans: impl IntoIterator<Item = Range<usize>>) -> String {
     let mut spans: Vec<_> = spans.into_iter().collect();
     spans.sort_by_key(|span| span.start);
-    let (mut shown, mut end) = (String::new(), 0);
+    let mut shown = String::new();
+    let mut end = 0;
     for span in spans {
         if span.start >= end {
             shown.extend([&text[end..span.start], HIDDEN]);

@@ -91,7 +91,8 @@ impl Outage {
         state.reported_at = Some(now);
         let Counts { requests, renewals, releases } = std::mem::take(&mut state.counts);
         drop(state);
-        let (error, lasts) = (error.map(tracing::field::display), now - began);
+        let error = error.map(tracing::field::display);
+        let lasts = now - began;
         tracing::warn!(requests, renewals, releases, ?lasts, error, "the store does not answer, asking again");
     }
 
@@ -114,10 +115,10 @@ impl Outage {
     fn end(&self) {
         let now = Instant::now();
         let mut state = locked(&self.state);
-        let Some(began) = state.began_at.filter(|_| state.failed_at.is_none_or(|failed| now >= failed + QUIET_PERIOD))
-        else {
+        let Some(began) = state.began_at else { return };
+        if state.failed_at.is_some_and(|failed| now < failed + QUIET_PERIOD) {
             return;
-        };
+        }
         self.is_ongoing.store(false, Ordering::Release);
         state.began_at = None;
         // An outage that was not reported needs no report of its end.

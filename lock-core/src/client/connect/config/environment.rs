@@ -75,7 +75,8 @@ const ADDRESS_PARAMETERS: [&str; 5] = ["host", "hostaddr", "port", "service", "s
 /// Returns true if `new` names only servers of `old`, so that it may be sent the same password. Names are compared
 /// literally, so an alias counts as another server.
 pub(super) fn is_same_server(old: &StoreUrl, new: &StoreUrl) -> bool {
-    let (old_scheme, new_scheme) = (scheme(old), scheme(new));
+    let old_scheme = scheme(old);
+    let new_scheme = scheme(new);
     // A final s adds TLS, as in `rediss`.
     let is_same_kind = new_scheme == old_scheme || new_scheme.strip_suffix('s') == Some(old_scheme.as_str());
     // The path of these names a socket or a Sentinel master, rather than a database or prefix.
