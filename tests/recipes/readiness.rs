@@ -53,7 +53,7 @@ mod tests {
         let service = tokio::spawn(serve(locks.clone(), listener));
         assert_eq!(probe(address).await, 503);
 
-        rival.resign().await.unwrap();
+        rival.release().await.unwrap();
         eventually("the first term", async || equal(probe(address).await, 200)).await;
 
         store.always(Call::Request, Disturbance::Fail);

@@ -101,7 +101,7 @@ async fn keeps_the_value_while_the_lease_is_renewed(cx: Context) -> CaseResult {
     while_renewed(&leader.validity(), expect_value(&b, &name("job"), Some(b"second")).await)?;
     // A leader that finds another value publishes its own again, which would hide the fault.
     ensure!(counted.calls(Call::Publish) == 1, "a renewal changed the value");
-    leader.resign().await?;
+    leader.release().await?;
     Ok(())
 }
 
@@ -143,7 +143,7 @@ async fn shows_observers_each_leader_with_a_greater_epoch(cx: Context) -> CaseRe
         ensure!(epoch.is_some() || !cx.has_tokens(), "the {value} leader is shown without an epoch");
         ensure!(last.is_none() || epoch > last, "after {last:?} came {epoch:?}");
         last = epoch;
-        leader.resign().await?;
+        leader.release().await?;
     }
     Ok(())
 }

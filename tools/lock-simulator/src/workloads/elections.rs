@@ -55,7 +55,7 @@ async fn campaign(mut caller: Caller) {
             }
         }
         tenure.work(caller.random.duration_below(pace)).await;
-        tenure.release(leader.resign()).await;
+        tenure.release(leader.release()).await;
     }
 }
 

@@ -245,5 +245,5 @@ async fn lead(app: &App) -> Result<()> {
     let leader = app.locks.election("scheduler").wait(patience(app)).campaign("address").await?;
     app.audit(&leader, Share::Lock);
     sleep(app.world.scenario.pace / 2).await;
-    leader.resign().await
+    leader.release().await
 }

@@ -65,7 +65,7 @@ async fn publish(stage: &Stage) {
         let shown = election.leader().await.unwrap().unwrap();
         assert_progress_eq!(shown.value.as_deref(), Some(value.as_bytes()), "a leader's value after a late copy");
     }
-    leader.resign().await.unwrap();
+    leader.release().await.unwrap();
 }
 
 async fn convert(stage: &mut Stage) {

@@ -55,7 +55,7 @@ async fn run(mut stage: Stage) {
         disruption.end();
         stage.world.timeline.reach(GAVE_UP);
     }
-    leader.resign().await.unwrap();
+    leader.release().await.unwrap();
     sleep(notice_time).await;
     assert_progress!(observer.borrow().is_none(), "an observer still shows a leader that has resigned");
 }
