@@ -1,4 +1,4 @@
-//! Checks that `docs/internals/conformance.md` lists every group, and that the lists of flaws and
+//! Checks that the crate's documentation lists every group, and that the lists of flaws and
 //! known bugs name tests that exist.
 
 #[allow(dead_code, reason = "only the table of the flaws is read here")]
@@ -17,12 +17,12 @@ use self::flaw::FLAWS;
 use self::known_bugs::KNOWN_BUGS;
 use self::session_flaw::SESSION_FLAWS;
 
-const PAGE: &str = include_str!("../../../../docs/internals/conformance.md");
+const CRATE_ROOT: &str = include_str!("../../src/lib.rs");
 
 #[test]
-fn page_lists_every_group() {
-    let (_, table) = PAGE.split_once("| group | promises | checks |").expect("a table of groups");
-    let rows = table.lines().skip(2).take_while(|line| line.starts_with('|'));
+fn documentation_lists_every_group() {
+    let (_, table) = CRATE_ROOT.split_once("| group | promises | checks |").expect("a table of groups");
+    let rows = table.lines().skip(2).take_while(|line| line.starts_with("//! |"));
     let listed: Vec<_> = rows.filter_map(|row| row.split('`').nth(1)).collect();
     let mut groups: Vec<_> = Suite::case_names().filter_map(|name| name.split("::").next()).collect();
     groups.dedup();
