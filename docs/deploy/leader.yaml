@@ -18,7 +18,7 @@ spec:
       containers:
         - name: scheduler
           image: registry.example.com/scheduler:1
-          command: ["leasehold", "elect", "--ttl", "15s", "--value", "$(POD_IP):8080", "scheduler", "--", "/app/scheduler"]
+          command: ["leasehold", "elect", "--value", "$(POD_IP):8080", "scheduler", "--", "/app/scheduler"]
           ports: [{ containerPort: 8080 }]
           # Only the leader listens on this port.
           readinessProbe: { tcpSocket: { port: 8080 }, periodSeconds: 2 }
