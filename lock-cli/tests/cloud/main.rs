@@ -11,6 +11,7 @@ use lock_testkit::{Authority, Kubernetes, Minio, Process};
 mod aws_credentials;
 mod azure;
 mod host;
+mod kubeconfigs;
 mod kubernetes_credentials;
 mod kubernetes_proxy;
 mod manifests;

@@ -3,15 +3,14 @@
 use std::sync::Mutex;
 
 use http::Uri;
+use http::uri::Scheme;
 use kube_client::Config;
-use kube_client::config::KubeConfigOptions;
+use kube_client::config::AuthInfo;
 use lock_core::kit::locked;
 use lock_core::{Error, Result};
-use tokio::runtime::Handle;
 
 use super::kubeconfig;
 use crate::config::KubernetesConfig;
-use crate::error::kube as error;
 
 /// The settings of one cluster, which can be read again for a rotated login.
 ///
@@ -28,8 +27,8 @@ pub(super) struct ClusterSource {
 }
 
 impl ClusterSource {
-    pub(super) async fn open(config: &KubernetesConfig) -> Result<ClusterSource> {
-        let (cluster, context) = load(config).await?;
+    pub(super) fn open(config: &KubernetesConfig) -> Result<ClusterSource> {
+        let (cluster, context) = load(config)?;
         let named_server = cluster.cluster_url.clone();
         let server = match &config.server {
             Some(server) => {
@@ -48,10 +47,25 @@ impl ClusterSource {
         authority.rsplit('@').next().unwrap_or_default().to_owned()
     }
 
-    /// The settings that were read last.
+    pub(super) fn is_encrypted(&self) -> bool {
+        self.server.scheme() == Some(&Scheme::HTTPS)
+    }
+
+    /// The settings that were read last. As in kubectl, they have no login unless the server uses TLS.
     pub(super) fn last(&self) -> Config {
         let mut cluster = locked(&self.last).clone();
         cluster.cluster_url = self.server.clone();
+        if !self.is_encrypted() {
+            let user = cluster.auth_info;
+            // Impersonation is no secret. Without it, the requests would have all the privileges of `kubectl proxy`.
+            cluster.auth_info = AuthInfo {
+                impersonate: user.impersonate,
+                impersonate_uid: user.impersonate_uid,
+                impersonate_groups: user.impersonate_groups,
+                impersonate_user_extra: user.impersonate_user_extra,
+                ..AuthInfo::default()
+            };
+        }
         cluster
     }
 
@@ -59,7 +73,7 @@ impl ClusterSource {
     pub(super) async fn reload(&self) -> Config {
         let config = self.config.clone();
         // A slow disk must not delay the renewals on this runtime.
-        let loaded = tokio::task::spawn_blocking(move || Handle::current().block_on(load(&config))).await;
+        let loaded = tokio::task::spawn_blocking(move || load(&config)).await;
         if let Ok(Ok((cluster, _))) = loaded
             && cluster.cluster_url == self.named_server
         {
@@ -73,7 +87,7 @@ impl ClusterSource {
 ///
 /// Unlike `Config::infer`, this never falls back from a broken kubeconfig to another cluster, where the same names
 /// would be different locks.
-async fn load(config: &KubernetesConfig) -> Result<(Config, Option<String>)> {
+fn load(config: &KubernetesConfig) -> Result<(Config, Option<String>)> {
     if config.uses_service_account() {
         let cluster = Config::incluster().map_err(|error| {
             Error::invalid_config(format!(
@@ -82,14 +96,6 @@ async fn load(config: &KubernetesConfig) -> Result<(Config, Option<String>)> {
         })?;
         return Ok((cluster, None));
     }
-    let kubeconfig = kubeconfig::read(config.kubeconfig.as_deref())?;
-    let clusters = kubeconfig.clusters.iter().filter_map(|named| named.cluster.as_ref());
-    let proxies: Vec<Uri> = clusters.filter_map(|cluster| cluster.proxy_url.as_ref()?.parse().ok()).collect();
-    let context = config.context.clone().or_else(|| kubeconfig.current_context.clone());
-    let options = KubeConfigOptions { context: context.clone(), ..KubeConfigOptions::default() };
-    let loaded = Config::from_custom_kubeconfig(kubeconfig, &options).await;
-    let mut cluster = loaded.map_err(|error| error::of_kubeconfig(&error))?;
-    // The client would apply HTTPS_PROXY without regard to NO_PROXY.
-    cluster.proxy_url.take_if(|proxy| !proxies.contains(proxy));
-    Ok((cluster, context))
+    let (cluster, context) = kubeconfig::load(config.kubeconfig.as_deref(), config.context.as_deref())?;
+    Ok((cluster, Some(context)))
 }

@@ -19,10 +19,11 @@ const MAX_POOLS: usize = 2;
 
 impl Client {
     pub(crate) async fn configured(config: &KubernetesConfig) -> Result<Client> {
-        let source = Arc::new(ClusterSource::open(config).await?);
+        let source = Arc::new(ClusterSource::open(config)?);
         // `kube` accepts no provider, and panics if the program has two and no default.
         Tls::install_provider()?;
         let server = source.server();
+        let is_encrypted = source.is_encrypted();
         let timeout = config.login_timeout;
         let fetch = move |is_first: bool| {
             let source = source.clone();
@@ -34,6 +35,7 @@ impl Client {
         let login = Login::start(fetch).await?;
         let session = Arc::new(Session {
             server: server.clone(),
+            is_encrypted,
             login,
             accepted: LastAccepted::default(),
             pools: Mutex::default(),
@@ -48,6 +50,7 @@ impl Client {
 
 struct Session {
     server: String,
+    is_encrypted: bool,
     login: Login<Credentials>,
     accepted: LastAccepted<Credentials>,
     /// The most recently used is first.
@@ -134,6 +137,12 @@ impl Session {
         let response = route.connections.send(request).await.map_err(|error| self.failure(error))?;
         if route.is_trial {
             self.keep(route.connections, connection);
+        }
+        if response.status() == StatusCode::UNAUTHORIZED && !self.is_encrypted {
+            let server = &self.server;
+            let text =
+                format!("{server} requires a login, which is sent only over https; correct the kubeconfig's server");
+            return Err(Error::refused(ErrorKind::Denied, text).into());
         }
         // An incomplete kubeconfig makes the requests anonymous, and those are forbidden. A plugin's output has been
         // checked, and running it for each missing privilege would be slow.

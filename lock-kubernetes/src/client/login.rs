@@ -58,20 +58,29 @@ struct Certificate {
     key: String,
 }
 
-/// Takes the token file and the plugin out of the user's settings, and logs in with the one that `kube` would have used.
+/// Takes the token file and the plugin out of the user's settings, and logs in with the one that kubectl would use.
 pub(super) async fn log_in(mut cluster: Config, is_first: bool, timeout: Duration) -> Result<(Credentials, Renewal)> {
     let user = &mut cluster.auth_info;
     let has_password = user.username.is_some() && user.password.is_some();
-    let is_in_kubeconfig = user.auth_provider.is_some() || has_password || user.token.is_some();
+    let is_left_to_kube = user.auth_provider.is_some() || has_password;
     let mut authorization = None;
     let mut renewal = Renewal::OnRejection;
     let mut is_from_plugin = false;
     match (user.token_file.take(), user.exec.take()) {
-        _ if is_in_kubeconfig => {}
+        _ if is_left_to_kube => {}
         (Some(path), _) => {
-            authorization = Some(read_token(&path)?);
             renewal = Renewal::Polled;
+            match read_token(&path) {
+                Ok(token) => {
+                    authorization = Some(token);
+                    // The file is kept up to date, so it wins over a token in the kubeconfig.
+                    user.token = None;
+                }
+                Err(_) if user.token.is_some() => {}
+                Err(error) => return Err(error),
+            }
         }
+        (None, _) if user.token.is_some() => {}
         (None, Some(plugin)) => {
             let issued = run(plugin, is_first, timeout).await?;
             if let Some(Certificate { chain, key }) = issued.certificate {
@@ -85,7 +94,8 @@ pub(super) async fn log_in(mut cluster: Config, is_first: bool, timeout: Duratio
         (None, None) => {}
     }
     if let Err(error) = embed_certificate_files(user) {
-        if !is_in_kubeconfig && authorization.is_none() {
+        let has_other_login = is_left_to_kube || user.token.is_some() || authorization.is_some();
+        if !has_other_login {
             return Err(error);
         }
         // The other login suffices, but `kube` would refuse half a certificate.

@@ -1,32 +1,30 @@
-//! Reads and merges kubeconfig files.
+//! Finds and parses the kubeconfig files.
 //!
 //! The reader of `kube` refuses a long comment after a key, and panics on truncated UTF-16.
 
 use std::env;
 use std::path::{Path, PathBuf};
 
-use kube_client::config::Kubeconfig;
 use lock_core::Result;
 use lock_core::kit::read_text;
+use serde_saphyr::DuplicateKeyPolicy;
 
+use super::document::Document;
 use crate::error::kube as error;
 
 const MAX_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Reads this file, or else those of `KUBECONFIG`, or else `~/.kube/config`.
-pub(super) fn read(file: Option<&Path>) -> Result<Kubeconfig> {
+pub(super) fn read(file: Option<&Path>) -> Result<Vec<Document>> {
     let files = match file {
         Some(file) => vec![file.to_owned()],
         None => default_files()?,
     };
-    let mut merged = Kubeconfig::default();
+    let mut all = Vec::new();
     for file in &files {
-        for mut document in documents(file)? {
-            resolve_paths(&mut document, file.parent().unwrap_or(file));
-            merged = merged.merge(document).map_err(|error| error::of_kubeconfig(&error))?;
-        }
+        all.extend(documents(file)?);
     }
-    Ok(merged)
+    Ok(all)
 }
 
 /// Skips the missing files of `KUBECONFIG`, as kubectl does, unless all are missing.
@@ -41,7 +39,7 @@ fn default_files() -> Result<Vec<PathBuf>> {
     Ok(if present.is_empty() { listed } else { present })
 }
 
-fn documents(file: &Path) -> Result<Vec<Kubeconfig>> {
+fn documents(file: &Path) -> Result<Vec<Document>> {
     let text = read_text(file, MAX_BYTES).map_err(|why| {
         // Anything else may be a kubeconfig's contents, given in place of its path.
         if file.is_absolute() || file.exists() {
@@ -52,25 +50,16 @@ fn documents(file: &Path) -> Result<Vec<Kubeconfig>> {
     })?;
     let options = serde_saphyr::options! {
         emit_comments: false,
+        duplicate_keys: DuplicateKeyPolicy::LastWins,
         budget: serde_saphyr::budget! { enforce_alias_anchor_ratio: false },
     };
-    // The parser's message may quote a token.
-    serde_saphyr::from_multiple_with_options(&text, options)
-        .map_err(|_| error::unusable_kubeconfig("it is not a valid kubeconfig"))
-}
-
-/// Makes the paths of certificates and tokens relative to the kubeconfig's directory.
-fn resolve_paths(kubeconfig: &mut Kubeconfig, directory: &Path) {
-    let resolve = |setting: &mut Option<String>| {
-        let path = setting.take().filter(|path| !path.is_empty());
-        *setting = path.map(|path| directory.join(path).to_string_lossy().into_owned());
-    };
-    for cluster in kubeconfig.clusters.iter_mut().filter_map(|named| named.cluster.as_mut()) {
-        resolve(&mut cluster.certificate_authority);
+    let mut documents: Vec<Document> = serde_saphyr::from_multiple_with_options(&text, options).map_err(|failure| {
+        // The parser's message may quote a token.
+        let place = failure.location().map(|location| format!(" at line {}", location.line())).unwrap_or_default();
+        error::unusable_kubeconfig(&format!("{file:?} is not a valid kubeconfig{place}"))
+    })?;
+    for document in &mut documents {
+        document.directory = file.parent().unwrap_or(file).to_owned();
     }
-    for user in kubeconfig.auth_infos.iter_mut().filter_map(|named| named.auth_info.as_mut()) {
-        resolve(&mut user.client_certificate);
-        resolve(&mut user.client_key);
-        resolve(&mut user.token_file);
-    }
+    Ok(documents)
 }
