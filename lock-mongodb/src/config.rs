@@ -1,8 +1,8 @@
 //! [`Config`]: the settings of a `mongodb:` URL.
 
 use std::fs::File;
-use std::path;
 use std::time::Duration;
+use std::{io, path};
 
 use lock_cas::CasConfig;
 use lock_core::kit::{TIMEOUT_RANGE, example_url, host_and_port};
@@ -87,6 +87,7 @@ const IGNORED_KEYS: &[&str] = &[
 
 const DEFAULT_COLLECTION: &str = "leasehold";
 const MAX_NAME_BYTES: usize = 63;
+const MAX_TLS_FILE_BYTES: u64 = 1024 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct Config {
@@ -278,7 +279,7 @@ fn with_tls_files(url: &StoreUrl) -> Result<StoreUrl> {
             }
         };
         // The driver's error would not name the setting.
-        if let Err(error) = File::open(file) {
+        if let Err(error) = check_tls_file(file) {
             return Err(Error::invalid_config(format!(
                 "cannot read the file of {key}: {error}; give a PEM file's path"
             )));
@@ -288,6 +289,14 @@ fn with_tls_files(url: &StoreUrl) -> Result<StoreUrl> {
         translated = translated.with_key(driver_key, absolute.to_string_lossy());
     }
     Ok(translated)
+}
+
+/// The driver would read a file of any size. This reads nothing, because that would empty a pipe.
+fn check_tls_file(file: &str) -> io::Result<()> {
+    if File::open(file)?.metadata()?.len() > MAX_TLS_FILE_BYTES {
+        return Err(io::Error::other(format!("it exceeds the limit of {} KiB", MAX_TLS_FILE_BYTES / 1024)));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -99,6 +99,16 @@ async fn wrong_address_gets_a_remedy() {
 }
 
 #[tokio::test]
+async fn oversized_tls_file_is_refused_before_connecting() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    file.as_file().set_len(1024 * 1024 + 1).unwrap();
+    for key in ["ca", "tlsCAFile", "certificate", "tlsCertificateKeyFile"] {
+        let url = format!("{}?{key}={}", shared_server().url("app"), file.path().display());
+        assert_refused(open(&url).await, ErrorKind::InvalidConfig, &format!("{key}: it exceeds the limit of 1024 KiB"));
+    }
+}
+
+#[tokio::test]
 #[ignore = "full tier"]
 async fn engine_without_a_journal_is_refused() {
     // Later versions have such an engine only in the Enterprise edition.
