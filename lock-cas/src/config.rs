@@ -31,6 +31,9 @@ pub struct CasConfig {
     /// New names delete the records of names that have been unused for this long, in the background. That needs
     /// [`Backend::delete`](crate::Backend::delete). The default is zero, which turns it off.
     pub prune_after: Duration,
+    /// How many records a handle reads and writes at once. Renewals have as many again, so that a burst cannot delay
+    /// them. Raise it if the backend combines concurrent calls. The default is 32.
+    pub concurrency: usize,
     /// How many names are pruned at once in the background, with up to two calls each. Lower it if locks would wait
     /// for a connection behind those calls. The default is 16.
     pub pruning_concurrency: usize,
@@ -52,6 +55,7 @@ impl CasConfig {
             clock_resolution: Duration::from_secs(1),
             clock_skew: Duration::from_secs(1),
             prune_after: Duration::ZERO,
+            concurrency: 32,
             pruning_concurrency: 16,
         }
     }

@@ -4,16 +4,18 @@
 //! - `v`: the version, which is random.
 //! - `body`: the record's text.
 //! - `at`: the server's time of the write, in Unix milliseconds. It is not a date, so no TTL index can expire it.
+//!
+//! Waiters poll, because each change stream scans the whole oplog.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use lock_cas::{Backend, PRUNING_PAGE_RECORDS, Page, Read, Stamp, Stored, Update, read_pages};
-use lock_core::{Error, ErrorKind, Finding, Result, StoreHints, async_trait};
-use mongodb::bson::{Bson, Document, Uuid, doc};
+use lock_core::{Effect, Error, ErrorKind, Finding, Result, StoreHints, async_trait};
+use mongodb::bson::{Bson, Document, doc};
 
 use crate::admin::diagnose::diagnose;
-use crate::client::{Client, only_committed, reply};
+use crate::client::{Client, Outcome, Write, now, only_committed, reply};
 
 /// The tokens of a pruned name continue from the clock, so they rise unless that goes back by more than this.
 pub(crate) const MIN_PRUNED_AGE: Duration = Duration::from_secs(60);
@@ -32,17 +34,6 @@ impl Collection {
 
     fn name(&self) -> &str {
         &self.client.config.collection
-    }
-
-    /// Runs `findAndModify`, and returns the `v` and `at` of the document that it matched.
-    async fn find_and_modify(&self, arguments: Document) -> Result<Option<Document>> {
-        let mut command = doc! { "findAndModify": self.name(), "fields": { "v": 1, "at": 1 } };
-        command.extend(arguments);
-        match self.client.write(command).await?.remove("value") {
-            Some(Bson::Document(document)) => Ok(Some(document)),
-            Some(Bson::Null) => Ok(None),
-            _ => Err(reply::missing("value")),
-        }
     }
 
     /// Pages by key, because a server's cursor would outlive a dropped call, and could not repeat a page.
@@ -85,11 +76,6 @@ fn key_of(document: &Document) -> Result<&str> {
     document.get_str("_id").map_err(|_| reply::missing("_id"))
 }
 
-/// An expression for the server's clock, in Unix milliseconds.
-fn now() -> Document {
-    doc! { "$toLong": "$$NOW" }
-}
-
 fn stamp_in(document: &Document, field: &str) -> Result<Stamp> {
     document.get(field).and_then(stamp_at).ok_or_else(|| reply::missing(field))
 }
@@ -102,6 +88,7 @@ fn stamp_at(time: &Bson) -> Option<Stamp> {
     };
     let millis = u64::try_from(millis).ok()?;
     // Tokens start at the time in microseconds, so that they keep rising after a document is deleted.
+    // `operationTime` cannot serve, because it lags when idle and clients can advance it.
     let token_floor = millis.saturating_mul(1000);
     Some(Stamp { date: SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(millis)), token_floor })
 }
@@ -121,23 +108,17 @@ impl Backend for Collection {
     }
 
     async fn write(&self, key: &str, before: Option<&String>, update: &Update) -> Result<Option<(String, Stamp)>> {
-        let version = Uuid::new().to_string();
-        let fields = doc! { "v": &version, "body": { "$literal": &update.body }, "at": now() };
-        let arguments = match before {
-            Some(before) => doc! { "query": { "_id": key, "v": before }, "update": [{ "$set": fields }], "new": true },
-            None => {
-                // An existing document stays as it is. A duplicate-key error would hide a missed write concern.
-                let is_new = doc! { "$eq": ["$$ROOT", { "_id": "$_id" }] };
-                let created = doc! { "$mergeObjects": ["$$ROOT", fields] };
-                let create = doc! { "$replaceWith": { "$cond": [is_new, created, "$$ROOT"] } };
-                doc! { "query": { "_id": key }, "update": [create], "upsert": true, "new": true }
+        match self.client.write_record(Write::new(key, before, &update.body)).await? {
+            Outcome::Applied { version, at } => {
+                let stamp = stamp_at(&at).ok_or_else(|| reply::missing("at"))?;
+                Ok(Some((version, stamp)))
             }
-        };
-        let Some(after) = self.find_and_modify(arguments).await? else { return Ok(None) };
-        if after.get_str("v").ok() != Some(&version) {
-            return Ok(None);
+            Outcome::Refused => Ok(None),
+            Outcome::Unconfirmed => {
+                let text = format!("another client changed {key:?} before MongoDB had confirmed a write; retry");
+                Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text))
+            }
         }
-        Ok(Some((version, stamp_in(&after, "at")?)))
     }
 
     async fn keys(&self) -> Result<Vec<String>> {
@@ -154,8 +135,9 @@ impl Backend for Collection {
 
     async fn delete(&self, key: &str, version: &String) -> Result<bool> {
         let is_old = doc! { "$lt": ["$at", { "$subtract": [now(), MIN_PRUNED_AGE.as_millis() as i64] }] };
-        let arguments = doc! { "query": { "_id": key, "v": version, "$expr": is_old }, "remove": true };
-        Ok(self.find_and_modify(arguments).await?.is_some())
+        let query = doc! { "_id": key, "v": version, "$expr": is_old };
+        let command = doc! { "findAndModify": self.name(), "query": query, "remove": true, "fields": { "v": 1 } };
+        Ok(reply::matched(&self.client.write(command).await?)?.is_some())
     }
 
     fn reset_connections(&self) {

@@ -20,9 +20,6 @@ use crate::backend::{Backend, Read};
 use crate::client::{Client, interrupted};
 use crate::config::CasConfig;
 
-/// The number of concurrent transactions. Renewals have as many again, so that a burst cannot delay them.
-const MAX_TRANSACTIONS: usize = 32;
-
 pub(crate) struct Records<B: Backend> {
     pub(crate) client: Client<B>,
     pub(crate) config: CasConfig,
@@ -36,14 +33,15 @@ pub(crate) struct Records<B: Backend> {
 
 impl<B: Backend> Records<B> {
     pub(crate) fn new(client: Client<B>, config: CasConfig, clock: Clock, realm: Realm) -> Records<B> {
+        let concurrency = config.concurrency.clamp(1, Semaphore::MAX_PERMITS);
         Records {
             client,
             config,
             slots: Slots::new(clock.clone()),
             clock,
             realm: Mutex::new(realm),
-            transactions: Semaphore::new(MAX_TRANSACTIONS),
-            renewals: Semaphore::new(MAX_TRANSACTIONS),
+            transactions: Semaphore::new(concurrency),
+            renewals: Semaphore::new(concurrency),
             has_warned_of_queue: AtomicBool::new(false),
         }
     }

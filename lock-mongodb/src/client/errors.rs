@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use lock_core::kit::{example_url, redact};
+use lock_core::kit::{example_url, redact, with_unknown_effect};
 use lock_core::{Effect, Error, ErrorKind, Result};
-use mongodb::bson::Document;
+use mongodb::bson::{Bson, Document};
 use mongodb::error::{Error as DriverError, ErrorKind as DriverErrorKind};
 
 use crate::config::Config;
@@ -76,6 +76,16 @@ pub(super) fn check_write_concern(config: &Config, reply: &Document) -> Result<(
         return Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text));
     }
     Ok(())
+}
+
+/// The server reports a failed statement of an `update` beside `ok: 1`. Its counts are then unreliable, so the error
+/// applies to all statements.
+pub(super) fn check_statements(config: &Config, reply: &Document) -> Result<()> {
+    let Ok(failures) = reply.get_array("writeErrors") else { return Ok(()) };
+    let Some(failure) = failures.iter().find_map(Bson::as_document) else { return Ok(()) };
+    let code = failure.get_i32("code").unwrap_or_default();
+    let error = of_server(config, code, failure.get_str("errmsg").unwrap_or_default(), Effect::Unknown);
+    Err(with_unknown_effect(error))
 }
 
 pub(super) fn dns_failure(config: &Config, reason: &str) -> Error {

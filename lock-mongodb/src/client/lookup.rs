@@ -5,7 +5,7 @@ use mongodb::bson::{Bson, Document, doc};
 
 use super::reply;
 
-/// The reply is one document of at most 16 MiB, and a record has up to 256 KiB.
+/// A command or its reply is one document of at most 16 MiB, and a record has up to 256 KiB.
 pub(super) const MAX_KEYS: usize = 60;
 
 /// What a query has found for one key.
@@ -22,9 +22,17 @@ pub(super) struct Found {
 }
 
 /// Makes a query see only what a failover cannot roll back. A grant could otherwise rest on a lost write.
+///
+/// `linearizable` would cost as much as a write. A standalone server shows unsynced writes, but that grants nothing: the
+/// conflict before such a read waits for the sync.
 pub(crate) fn only_committed(mut query: Document) -> Document {
     query.insert("readConcern", doc! { "level": "majority" });
     query
+}
+
+/// An expression for the server's clock, in Unix milliseconds.
+pub(crate) fn now() -> Document {
+    doc! { "$toLong": "$$NOW" }
 }
 
 pub(super) fn query(collection: &str, keys: Vec<&str>) -> Document {

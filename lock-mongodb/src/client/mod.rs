@@ -11,25 +11,32 @@ mod lookup;
 mod pool;
 pub(crate) mod reply;
 mod topology;
+mod write;
+mod writer;
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use lock_core::kit::{LastAccepted, TimeoutHint, example_url, locked};
-use lock_core::{Effect, Error, ErrorKind, Result, StoreUrl};
+use lock_core::{Effect, Error, Result, StoreUrl};
 use mongodb::BoxFuture;
 use mongodb::bson::Document;
 use tokio::time::Instant;
 
 pub(crate) use self::errors::is_existing_collection;
 use self::lookup::Lookup;
-pub(crate) use self::lookup::only_committed;
-use self::pool::Pool;
+pub(crate) use self::lookup::{now, only_committed};
+use self::pool::{Pool, finish_in_task};
 pub(crate) use self::topology::{Member, MemberState};
+pub(crate) use self::write::{Outcome, Write};
+use self::writer::Writer;
 use crate::config::Config;
 
 /// A replaced pool stays open until its calls time out, so a slow server would otherwise get many pools at once.
+///
+/// A pool keeps its password for this long too. If that changes just after connecting, a call that needs a new
+/// connection can be denied although the file has the new one.
 const MIN_POOL_AGE: Duration = Duration::from_secs(5);
 /// The pause after a failed replacement, so that calls that fail together cause only one.
 const REPLACEMENT_PAUSE: Duration = Duration::from_secs(1);
@@ -43,7 +50,8 @@ pub(crate) struct Client {
 }
 
 struct Current {
-    pool: Arc<Pool>,
+    /// It has the pool.
+    writer: Arc<Writer>,
     /// The earliest time for a replacement, or `None` during one.
     replaceable_at: Option<Instant>,
     should_be_replaced: bool,
@@ -55,7 +63,8 @@ impl Client {
         let config = Arc::new(config);
         let accepted = LastAccepted::default();
         let pool = log_in(&config, &accepted, &timeout_hint).await?;
-        let current = Current { pool, replaceable_at: Some(Instant::now() + MIN_POOL_AGE), should_be_replaced: false };
+        let replaceable_at = Some(Instant::now() + MIN_POOL_AGE);
+        let current = Current { writer: Writer::new(pool), replaceable_at, should_be_replaced: false };
         Ok(Arc::new(Client { config, timeout_hint, accepted, current: Mutex::new(current) }))
     }
 
@@ -66,8 +75,15 @@ impl Client {
 
     /// Reads the document with this key, in one query with concurrent reads.
     pub(crate) async fn look_up(self: &Arc<Self>, key: &str) -> Result<Lookup> {
-        let pool = self.pool_for_call().await;
-        pool.look_up(key.to_owned()).await.inspect_err(|_| self.reset())
+        self.replace_pool_if_due().await;
+        self.pool().look_up(key.to_owned()).await.inspect_err(|_| self.reset())
+    }
+
+    /// Writes a record if its condition holds. In a burst, it shares a command with concurrent writes.
+    pub(crate) async fn write_record(self: &Arc<Self>, write: Write) -> Result<Outcome> {
+        self.replace_pool_if_due().await;
+        let writer = locked(&self.current).writer.clone();
+        writer.write(write).await.inspect_err(|_| self.reset())
     }
 
     /// Runs a command with the store's write concern.
@@ -99,26 +115,21 @@ impl Client {
     }
 
     fn pool(&self) -> Arc<Pool> {
-        locked(&self.current).pool.clone()
+        locked(&self.current).writer.pool.clone()
     }
 
-    /// Returns the current pool, after trying to replace it if that is due.
-    async fn pool_for_call(self: &Arc<Self>) -> Arc<Pool> {
+    async fn replace_pool_if_due(self: &Arc<Self>) {
         if self.begin_replacement() {
             // After a failure, the old pool may still work, and otherwise reports the reason itself.
             let _ = tokio::spawn(self.clone().replace_pool()).await;
         }
-        self.pool()
     }
 
     async fn run(self: &Arc<Self>, command: Document, effect: Effect) -> Result<Document> {
-        let pool = self.pool_for_call().await;
-        // The driver's futures are not meant to be dropped, so a task finishes the command even without its caller.
-        let reply = match tokio::spawn(async move { pool.run(command, effect).await }).await {
-            Ok(reply) => reply,
-            Err(_) => Err(Error::new(ErrorKind::Unavailable, effect, "a call to MongoDB was interrupted")),
-        };
-        reply.inspect_err(|_| self.reset())
+        self.replace_pool_if_due().await;
+        let pool = self.pool();
+        let call = async move { pool.run(command, effect).await };
+        finish_in_task(call, effect).await.inspect_err(|_| self.reset())
     }
 
     /// Returns true for the one call that must replace the pool.
@@ -138,10 +149,10 @@ impl Client {
         current.replaceable_at = Some(Instant::now() + REPLACEMENT_PAUSE);
         let Ok(pool) = opened else { return };
         // A member that runs alone for maintenance has an outdated copy of the locks.
-        if pool.is_standalone() && !current.pool.is_standalone() {
+        if pool.is_standalone() && !current.writer.pool.is_standalone() {
             return;
         }
-        current.pool = pool;
+        current.writer = Writer::new(pool);
         current.replaceable_at = Some(Instant::now() + MIN_POOL_AGE);
     }
 }

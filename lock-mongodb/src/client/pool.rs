@@ -25,7 +25,7 @@ use crate::config::Config;
 
 /// How long the driver looks for a primary. It is short, so that the reason is reported before a call times out.
 const SELECTION_TIME: Duration = Duration::from_millis(250);
-const MAX_CONNECTIONS: u32 = 10;
+pub(super) const MAX_CONNECTIONS: u32 = 10;
 /// Further reads wait and share the next query, which leaves most connections to the writes of a burst.
 const MAX_LOOKUPS_IN_FLIGHT: usize = 4;
 /// Longer than the time between a holder's calls.
@@ -34,7 +34,7 @@ const MAX_IDLE_TIME: Duration = Duration::from_secs(30);
 const MIN_WIRE_VERSION: i32 = 13;
 
 pub(super) struct Pool {
-    config: Arc<Config>,
+    pub(super) config: Arc<Config>,
     database: Database,
     primary: SelectionCriteria,
     handshakes: Handshakes,
@@ -170,6 +170,17 @@ impl BatchExecutor for Pool {
         for pending in batch {
             pending.reply.send(Ok(found.get(&pending.op)));
         }
+    }
+}
+
+/// The driver's futures are not meant to be dropped, so a task finishes a call even without its caller.
+pub(super) async fn finish_in_task<T: Send + 'static>(
+    call: impl Future<Output = Result<T>> + Send + 'static,
+    effect: Effect,
+) -> Result<T> {
+    match tokio::spawn(call).await {
+        Ok(reply) => reply,
+        Err(_) => Err(Error::new(ErrorKind::Unavailable, effect, "a call to MongoDB was interrupted")),
     }
 }
 

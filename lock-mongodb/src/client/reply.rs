@@ -14,6 +14,15 @@ pub(crate) fn documents<'a>(parent: &'a Document, field: &str) -> Result<Vec<&'a
     Ok(array.iter().filter_map(Bson::as_document).collect())
 }
 
+/// The document that a `findAndModify` has matched.
+pub(crate) fn matched(reply: &Document) -> Result<Option<&Document>> {
+    match reply.get("value") {
+        Some(Bson::Document(document)) => Ok(Some(document)),
+        Some(Bson::Null) => Ok(None),
+        _ => Err(missing("value")),
+    }
+}
+
 /// Returns true if this reply to `hello` is from `mongos`.
 pub(crate) fn is_router(hello: &Document) -> bool {
     matches!(hello.get_str("msg"), Ok("isdbgrid"))

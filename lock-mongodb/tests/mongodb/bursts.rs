@@ -1,14 +1,17 @@
-//! Simultaneous calls, whose reads share queries.
+//! Simultaneous calls, whose reads and writes share commands.
 
 use std::time::Duration;
 
-use lock_core::Locks;
+use lock_core::{LockGuard, Locks, Result};
 use lock_testkit::fixture::{LONG_TTL, secs};
-use lock_testkit::{Proxy, Server as _};
+use lock_testkit::{MongoDb, Proxy, Server as _};
 use mongodb::bson::doc;
 use tokio::task::JoinSet;
 
-use crate::fixture::{LONG_TIMEOUTS, administer, connect, open, shared_server};
+use crate::fixture::{FAIL_POINTS, LONG_TIMEOUTS, administer, connect, open, shared_server};
+
+/// Makes the calls of a burst overlap, even on a busy machine.
+const LONG_DELAY: Duration = Duration::from_millis(100);
 
 /// Connects through a proxy, with timeouts for a busy machine.
 async fn connect_through(proxy: &Proxy, database: &str) -> Locks {
@@ -16,28 +19,68 @@ async fn connect_through(proxy: &Proxy, database: &str) -> Locks {
     Locks::builder_of(open(&url).await.unwrap()).ttl(LONG_TTL).call_timeout(secs(120)).build()
 }
 
-/// The server's count of the queries on the store's collection.
-async fn queries(database: &str) -> i64 {
-    let pipeline = [doc! { "$collStats": { "latencyStats": {} } }];
-    let command = doc! { "aggregate": "leasehold", "pipeline": pipeline.to_vec(), "cursor": {} };
-    let reply = administer(&shared_server().url(database), command).await;
-    let rows = reply.get_document("cursor").unwrap().get_array("firstBatch").unwrap();
-    let statistics = rows[0].as_document().unwrap().get_document("latencyStats").unwrap();
-    statistics.get_document("reads").unwrap().get_i64("ops").unwrap()
+/// How often the server has run these commands.
+async fn commands(server: &MongoDb, names: &[&str]) -> i64 {
+    let status = administer(&server.url("admin"), doc! { "serverStatus": 1 }).await;
+    let counters = status.get_document("metrics").unwrap().get_document("commands").unwrap();
+    names.iter().map(|name| counters.get_document(name).unwrap().get_i64("total").unwrap()).sum()
+}
+
+/// Tries this many names at once, and returns the results in their order.
+async fn try_names(locks: &Locks, names: i64) -> Vec<Result<Option<LockGuard>>> {
+    let tries: Vec<_> = (0..names).map(|at| tokio::spawn(locks.lock(format!("order-{at}")).try_acquire())).collect();
+    let mut results = Vec::new();
+    for tried in tries {
+        results.push(tried.await.unwrap());
+    }
+    results
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn burst_takes_fewer_queries_than_names() {
+async fn reads_and_writes_of_a_burst_share_commands() {
     const NAMES: i64 = 200;
-    let proxy = Proxy::to(shared_server().ports()[0]);
+    let server = MongoDb::start(1);
+    let proxy = Proxy::to(server.ports()[0]);
     let locks = connect_through(&proxy, "burst").await;
-    proxy.delay(Duration::from_millis(10));
-    let before = queries("burst").await;
-    let tries: JoinSet<_> = (0..NAMES).map(|number| locks.lock(format!("order-{number}")).try_acquire()).collect();
-    let guards: Vec<_> = tries.join_all().await.into_iter().map(|tried| tried.unwrap().unwrap()).collect();
+    proxy.delay(LONG_DELAY);
+    let results = try_names(&locks, NAMES).await;
+    assert!(results.iter().all(|result| matches!(result, Ok(Some(_)))), "{results:?}");
     // Each new name reads its holders, its queue and the realm.
-    let count = queries("burst").await - before;
-    assert!((1..NAMES).contains(&count), "{count} queries for {} names", guards.len());
+    let reads = commands(&server, &["aggregate"]).await;
+    assert!((1..NAMES).contains(&reads), "{reads} queries for {NAMES} names");
+    // It is then created, and granted.
+    let writes = commands(&server, &["findAndModify", "update"]).await;
+    assert!((1..NAMES * 3 / 2).contains(&writes), "{writes} commands for {} writes", NAMES * 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_name_of_two_racing_bursts_has_one_holder() {
+    let proxy = Proxy::to(shared_server().ports()[0]);
+    let (first, second) = (connect_through(&proxy, "racing").await, connect_through(&proxy, "racing").await);
+    proxy.delay(LONG_DELAY);
+    let (of_first, of_second) = tokio::join!(try_names(&first, 60), try_names(&second, 60));
+    for results in of_first.iter().zip(&of_second) {
+        assert!(matches!(results, (Ok(Some(_)), Ok(None)) | (Ok(None), Ok(Some(_)))), "{results:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn missed_write_concern_grants_nothing_in_a_burst() {
+    let server = MongoDb::start_with(&FAIL_POINTS);
+    let proxy = Proxy::to(server.ports()[0]);
+    let locks = connect_through(&proxy, "unconfirmed").await;
+    // With existing records, the first write of each try is its grant.
+    for result in try_names(&locks, 40).await {
+        result.unwrap().unwrap().release().await.unwrap();
+    }
+    proxy.delay(LONG_DELAY);
+    let failure = doc! { "code": 64, "errmsg": "waiting for replication timed out" };
+    let data = doc! { "failCommands": ["findAndModify", "update"], "writeConcernError": failure };
+    administer(&server.url("admin"), doc! { "configureFailPoint": "failCommand", "mode": "alwaysOn", "data": data })
+        .await;
+    for result in try_names(&locks, 40).await {
+        assert!(result.as_ref().is_err_and(|error| error.may_have_taken_effect()), "{result:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
