@@ -11,7 +11,7 @@ use lock_core::kit::{evicted_waiter, locked};
 use lock_core::{Attempt, Claim, Contention, Error, ErrorKind, Lease, LockName, Result};
 
 use super::claim::{ClaimState, Plan, TicketState, Waiter};
-use super::draft::{Draft, encode_value};
+use super::draft::{Draft, Tactic, encode_value};
 use super::records::Records;
 use super::refusal::{Refusal, Wait, obstacle, refuse, update_queue};
 use super::slot::Access;
@@ -122,7 +122,7 @@ fn step<B: Backend>(draft: &mut Draft<'_>, claim: &Claim, round_trip: Duration) 
     }
     // On a congested record, only the first waiter and callers that try once keep racing for the lock.
     let is_first_waiter = ticket == Some(0);
-    if let Some(pause) = draft.yield_for
+    if let Tactic::Yield { pause } = draft.tactic
         && claim.queues()
         && !is_first_waiter
     {

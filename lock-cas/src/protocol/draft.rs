@@ -16,6 +16,16 @@ pub(super) const MAX_ENTRY_BYTES: usize = 120 * 1024;
 /// The size of the fixed fields of an entry or a ticket in JSON, rounded up.
 const ENTRY_OVERHEAD: usize = 320;
 
+/// What a waiter's step does on a record that other processes keep changing. Holders and tries always race.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Tactic {
+    /// It makes its change, so the transaction competes for the next write.
+    Race,
+    /// It changes nothing and reports contention, because its request has taken long enough. The waiter sends another
+    /// request after `pause`, which is zero if no backoff is left.
+    Yield { pause: Duration },
+}
+
 /// A record without the entries that have ended.
 pub(crate) struct Draft<'a> {
     pub(crate) record: Record,
@@ -27,8 +37,7 @@ pub(crate) struct Draft<'a> {
     pub(crate) quiet_for: Duration,
     /// The transaction has lost a race, or is waiting for a writer with priority.
     pub(crate) is_contended: bool,
-    /// After repeated conflicts: a waiter should change nothing, and return after this pause.
-    pub(crate) yield_for: Option<Duration>,
+    pub(crate) tactic: Tactic,
     /// An earlier write of the transaction may have been applied, and the record no longer shows whether it was.
     pub(crate) may_be_applied: bool,
     /// Makes the transaction write an existing record even if nothing has changed.

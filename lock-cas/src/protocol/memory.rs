@@ -1,4 +1,16 @@
-//! [`Memory`]: what a handle remembers about a record.
+//! [`Memory`]: what a handle remembers about a record, from one transaction to the next.
+//!
+//! | it remembers | in order to |
+//! |---|---|
+//! | the last state of the record | renew or release without a read |
+//! | when it first saw each *beat* | prove that a lease or another term has ended |
+//! | its backoff, and the requests for priority | continue a run of conflicts in the next transaction |
+//!
+//! A beat is the random ID of a term, and each renewal replaces it. Suppose that a lease has a TTL of 30 s, and a reply
+//! at 5 s shows its beat. If a read that is sent at 35 s still shows that beat, nobody has renewed the lease for 30 s,
+//! so it has ended. That proof needs no server clock.
+//!
+//! Forgetting any of this is safe. An observation then starts again, which can only delay a takeover.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,17 +30,20 @@ const MAX_IDLE: Duration = Duration::from_secs(3600);
 pub(super) struct Memory<V> {
     /// The result of the last transaction, if it succeeded.
     pub(super) last: Option<Snapshot<V>>,
-    /// When each current beat was first seen.
+    /// For each beat of the last observation, a moment at which a reply with that beat had arrived.
     pub(super) first_seen: BTreeMap<u64, Moment>,
-    /// The pauses of renewals and ordinary writes. It lasts until a transaction succeeds without yielding.
+    /// The growing pauses after lost races. They start anew when a transaction gets through. A waiter that *yields* has
+    /// not got through: it ends its request without a write, and pauses before the next.
     pub(super) backoff: Option<Backoff>,
+    /// The requests of writers that keep losing races, among them this handle's own.
     pub(super) priority: Priority<V>,
-    /// The wait of a transaction that has yielded. The next one continues it, so that later requests cannot starve it.
+    /// The requests for priority for which a transaction was waiting when its waiter yielded. The next transaction waits
+    /// only for these, because newer requests could otherwise keep it out for ever.
     pub(super) deferral: Option<Deferral>,
     /// The record's counter, and when this process first saw that value.
     last_token: u64,
     last_token_seen: Moment,
-    /// After this, the last observation saves nothing.
+    /// Until this, the name is worth remembering even if no call uses it.
     useful_until: Moment,
 }
 
@@ -55,8 +70,12 @@ impl<V: Clone> Memory<V> {
             self.note_beats(queue, now, &mut first_seen);
         }
         self.first_seen = first_seen;
-        let for_queue = queue.map(|queue| useful_for(queue, config)).unwrap_or_default();
-        self.useful_until = now.after(useful_for(record, config).max(for_queue));
+
+        let mut useful_time = useful_for(record, config);
+        if let Some(queue) = queue {
+            useful_time = useful_time.max(useful_for(queue, config));
+        }
+        self.useful_until = now.after(useful_time);
 
         if self.last_token != record.counter {
             self.last_token = record.counter;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use lock_core::{Holder, HolderInfo, LockName, Moment, Realm, Result, Share, Space};
 
-use super::draft::Draft;
+use super::draft::{Draft, Tactic};
 use super::expiry::Times;
 use super::queue::QueueView;
 use crate::backend::{Read, Rival, Stamp};
@@ -93,7 +93,7 @@ impl<V> Snapshot<V> {
             token_floor: self.stamp.token_floor,
             quiet_for: Duration::ZERO,
             is_contended: false,
-            yield_for: None,
+            tactic: Tactic::Race,
             may_be_applied: false,
             must_write: false,
             is_urgent: false,

@@ -27,7 +27,7 @@ impl<B: Backend> Transaction<'_, B> {
     fn holders_base(&self, last: Snapshot<B::Version>) -> Option<Base<B::Version>> {
         // If it has several holders, the others have probably changed the record since.
         let is_shared = last.record.entries.len() > 1;
-        let are_for_holders = self.steps.iter().all(|step| step.access().is_for_holder());
+        let are_for_holders = self.has_only(Access::is_for_holder);
         if is_shared || !are_for_holders || self.is_too_old(&last) {
             return None;
         }
@@ -36,7 +36,7 @@ impl<B: Backend> Transaction<'_, B> {
 
     fn queue_base(&self) -> Option<Base<B::Version>> {
         let queue = self.link.slot.latest_queue()?;
-        if self.steps.iter().all(|step| matches!(step.access(), Access::Enqueue | Access::Call)) {
+        if self.has_only(|access| matches!(access, Access::Enqueue | Access::Call)) {
             // These steps follow refused requests, which have just read the queue.
             return Some(Base { snapshot: Snapshot::clone(&queue), is_cached: false });
         }

@@ -1,4 +1,8 @@
 //! Corrects the terms of a write during which the server's clock stepped forward.
+//!
+//! Suppose that a read shows 100 s on the server's clock, so a grant with a TTL of 30 s stores an end of 130 s. The
+//! clock then steps by a minute, and the write's reply shows 160 s. Other processes would see that lease as ended while
+//! its holder starts to work. So a second write moves the end to 190 s, and only then does the grant succeed.
 
 use lock_core::{Effect, Error, ErrorKind, Result};
 
@@ -44,19 +48,23 @@ impl<B: Backend> Transaction<'_, B> {
 
             self.observe(&snapshot.record, now);
             let draft = snapshot.draft(self.link.config, &self.memory.first_seen, None, snapshot.sent, now);
-            // A read may show that another process has dropped an entry already.
+            // The snapshot may be from a read, and show that another process has dropped an entry already.
             let is_present = |beat: &u64| draft.holders().any(|entry| entry.term.beat == *beat);
             if !write.beats.iter().all(is_present) {
-                break;
+                return Err(self.clock_stepped());
             }
             let occupancy = draft.occupancy();
             let policy = self.policy();
             match self.link.write(&snapshot, draft.record, occupancy, random_id(), &policy).await? {
                 Written::Applied(written) => snapshot = *written,
-                Written::Conflict { .. } => break,
+                Written::Conflict { .. } => return Err(self.clock_stepped()),
             }
         }
+        Err(self.clock_stepped())
+    }
+
+    fn clock_stepped(&self) -> Error {
         let text = format!("the server's clock stepped forward during a write of \"{}\"; retry", self.link.slot.name);
-        Err(Error::new(ErrorKind::Unavailable, Effect::Unknown, text))
+        Error::new(ErrorKind::Unavailable, Effect::Unknown, text)
     }
 }

@@ -1,10 +1,15 @@
 //! Applies the steps of a transaction to a draft, and decides whether to write it now.
 
+use std::time::Duration;
+
+use lock_core::Moment;
+
 use super::{Base, MAX_STEPS, Next, Transaction, Write};
 use crate::backend::Backend;
 use crate::layout::record::{Record, random_id};
 use crate::protocol::backoff::Urgency;
-use crate::protocol::draft::Draft;
+use crate::protocol::draft::{Draft, Tactic};
+use crate::protocol::priority::{Deferral, Priority};
 use crate::protocol::slot::{Access, Part};
 
 impl<B: Backend> Transaction<'_, B> {
@@ -18,11 +23,12 @@ impl<B: Backend> Transaction<'_, B> {
         let as_of = if base.is_cached { now } else { snapshot.sent };
         let mut draft = snapshot.draft(self.link.config, &self.memory.first_seen, self.queue.as_deref(), as_of, now);
         draft.quiet_for = self.memory.quiet_for(now);
-        draft.yield_for = self.yield_for;
+        draft.tactic = self.tactic;
         draft.may_be_applied = self.may_be_applied;
         draft.is_contended = self.conflicts > 0 || self.deferral.is_some();
         // A listing must show every ticket that can still block other processes.
-        if self.steps.iter().all(|step| step.access() != Access::Waiters) {
+        let lists_waiters = self.steps.iter().any(|step| step.access() == Access::Waiters);
+        if !lists_waiters {
             self.link.slot.skip_withdrawn(&mut draft.queue);
         }
 
@@ -30,9 +36,11 @@ impl<B: Backend> Transaction<'_, B> {
         for step in &mut self.steps {
             step.apply(&mut draft);
         }
+        let has_priority = self.memory.priority.is_held(now);
+        let yields = matches!(self.tactic, Tactic::Yield { .. });
         // The other writers wait for this write, even if the steps no longer need it. A waiter that yields makes it with
         // its next request or its withdrawal.
-        if self.memory.priority.is_held(now) && self.yield_for.is_none() {
+        if has_priority && !yields {
             draft.must_write = true;
         }
         let is_forced = draft.must_write && snapshot.version.is_some();
@@ -40,40 +48,24 @@ impl<B: Backend> Transaction<'_, B> {
             return Next::Nothing;
         }
         // Another step needs a write, which uses up the priority. The waiters that would yield must be part of it.
-        if self.memory.priority.is_held(now) && self.yield_for.is_some() {
-            self.yield_for = None;
+        if has_priority && yields {
+            self.tactic = Tactic::Race;
             return self.draft(base);
         }
 
-        let priority = &mut self.memory.priority;
-        if !priority.is_held(now) && !concludes_work(&before, &draft) && !shortens_queue(&before, &draft) {
-            // A transaction defers only once, so that later requests cannot starve it.
-            if self.deferral.is_none() {
-                // A holder may check less often. A cleanup may not, because it often follows a request for priority.
-                let is_holders_cache = base.is_cached && self.link.part == Part::Holders;
-                let cached_age = if is_holders_cache { Some(now.since(snapshot.sent)) } else { None };
-                if priority.needs_check(&draft, cached_age, now) {
-                    return Next::CheckPriority;
-                }
-                self.deferral = priority.defer(&draft, now);
-            }
-            if let Some(deferral) = &self.deferral
-                && let Some(pause) = deferral.next_pause(&draft, now)
-            {
-                return Next::Defer(pause);
+        let goes_first = has_priority || concludes_work(&before, &draft) || shortens_queue(&before, &draft);
+        if !goes_first {
+            // A holder may check less often. A cleanup may not, because it often follows a request for priority.
+            let is_holders_cache = base.is_cached && self.link.part == Part::Holders;
+            let cached_age = if is_holders_cache { Some(now.since(snapshot.sent)) } else { None };
+            if let Some(next) = give_way(&mut self.memory.priority, &mut self.deferral, &draft, cached_age, now) {
+                return next;
             }
         }
-        priority.serve(&mut draft.record, now);
+        self.memory.priority.serve(&mut draft.record, now);
         debug_assert!(self.steps.len() <= MAX_STEPS, "a write could issue more tokens than the backend allows for");
 
-        // A beat that was not observed above was started by one of the steps.
-        let mut beats = Vec::new();
-        for entry in &draft.record.entries {
-            if !self.memory.first_seen.contains_key(&entry.term.beat) {
-                beats.push(entry.term.beat);
-            }
-        }
-        let only_renews = self.steps.iter().all(|step| step.access() == Access::Renewal);
+        let only_renews = self.has_only(|access| access == Access::Renewal);
         let urgency = match draft.validity_left {
             Some(time_left) if only_renews => Urgency::Renewal(time_left),
             _ => Urgency::of(&draft),
@@ -83,12 +75,37 @@ impl<B: Backend> Transaction<'_, B> {
             occupancy: draft.occupancy(),
             urgency,
             validity_left: draft.validity_left,
-            beats,
+            beats: started_beats(&draft),
             latest_date: draft.times.latest_date(),
             drafted: now,
             record: draft.record,
         }))
     }
+}
+
+/// Returns what a write must first do for the writers with priority, or `None` if it may be sent now.
+fn give_way<V: Clone>(
+    priority: &mut Priority<V>,
+    deferral: &mut Option<Deferral>,
+    draft: &Draft<'_>,
+    cached_age: Option<Duration>,
+    now: Moment,
+) -> Option<Next> {
+    // A transaction defers only once, so that later requests cannot starve it.
+    if deferral.is_none() {
+        if priority.needs_check(draft, cached_age, now) {
+            return Some(Next::CheckPriority);
+        }
+        *deferral = priority.defer(draft, now);
+    }
+    let pause = deferral.as_ref()?.next_pause(draft, now)?;
+    Some(Next::Defer(pause))
+}
+
+/// The beats of the entries that the steps have added or renewed. All others were observed before the steps ran.
+fn started_beats(draft: &Draft<'_>) -> Vec<u64> {
+    let beats = draft.record.entries.iter().map(|entry| entry.term.beat);
+    beats.filter(|beat| !draft.times.first_seen.contains_key(beat)).collect()
 }
 
 /// Returns true if the write frees the name, or is a holder's record of its run.
