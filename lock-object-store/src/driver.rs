@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
+use lock_core::{Clock, Driver, DriverHints, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
 use crate::config::S3Config;
 use crate::store::{S3Store, SURVIVES, backend, connect};
@@ -20,6 +20,13 @@ impl Driver for S3Driver {
             at_best: S3Store::at_best(SURVIVES, false),
             provided: "Amazon S3, or durable=true",
         }
+    }
+
+    fn hints(&self) -> DriverHints {
+        let mut hints = DriverHints::default();
+        hints.opens_lazily = true;
+        hints.has_host_and_port = false;
+        hints
     }
 
     fn takes_credentials(&self) -> bool {

@@ -7,7 +7,7 @@ mod config;
 use std::sync::Arc;
 
 use lock_cas::{CasConfig, CasStore};
-use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
+use lock_core::{Clock, Driver, DriverHints, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
 pub use self::config::{AzureConfig, AzureCredentials};
 pub use crate::store::{Bucket, FINDING_CODES};
@@ -56,6 +56,14 @@ impl Driver for AzureDriver {
             at_best: AzureStore::at_best(SURVIVES, false),
             provided: "Azure, or durable=true",
         }
+    }
+
+    fn hints(&self) -> DriverHints {
+        let mut hints = DriverHints::default();
+        hints.realm_kind = Some("azure");
+        hints.opens_lazily = true;
+        hints.has_host_and_port = false;
+        hints
     }
 
     fn takes_credentials(&self) -> bool {

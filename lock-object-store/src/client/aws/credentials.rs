@@ -1,7 +1,15 @@
 //! [`Source`]: where the access key comes from. The first source that is configured is final, so a failure never
 //! leads to another identity.
 //!
-//! `aws-config` needs a newer Rust than this crate, and the chain of `reqsign` continues after an error.
+//! `aws-config` forces no TLS library on a program, but 1.15 does not read all that the manual documents:
+//!
+//! - It has no IMDSv1, so `AWS_IMDSV1_FALLBACK` cannot work. It ignores `AWS_DEFAULT_PROFILE`, `AWS_TOKEN` and
+//!   `AWS_METADATA_ENDPOINT`, and a library cannot give it other variables than those of the process.
+//! - Its chain ranks the profile `default` above web identity, and moves on from a source that has no credentials.
+//! - It neither kills a `credential_process` at a timeout nor lets it prompt, and quotes its error output.
+//!
+//! So the choice of the source, the profiles and the process would stay here, beside about twenty more crates. The chain
+//! of `reqsign` continues after an error.
 
 use std::path::Path;
 use std::process::Command;
