@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
+use lock_core::{Clock, Driver, DriverHints, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
 use crate::config::KubernetesConfig;
 use crate::store::{KubernetesStore, SURVIVES, backend, cas_config, connect};
@@ -21,6 +21,14 @@ impl Driver for KubernetesDriver {
             at_best: KubernetesStore::at_best(SURVIVES, true),
             provided: "",
         }
+    }
+
+    fn hints(&self) -> DriverHints {
+        let mut hints = DriverHints::default();
+        hints.opens_lazily = true;
+        hints.selected_by = "namespace and prefix";
+        hints.has_host_and_port = false;
+        hints
     }
 
     async fn open(&self, url: &StoreUrl, _all: &Registry, clock: &Clock) -> Result<Arc<dyn LockStore>> {

@@ -21,6 +21,9 @@
 //! A program that has its own client enables `kubernetes-base` instead, and calls [`connect_with`].
 //!
 //! The protocol is [`lock_cas`]. A lock and client-go's leader election on the same Lease exclude each other.
+//!
+//! A call that has no reply after a fifth of `response_timeout` is also sent on a new connection. The built-in client keeps
+//! its open connections until a new one has answered, so a holder keeps its lock at a load balancer that is full or draining.
 
 mod client;
 mod config;

@@ -1,4 +1,6 @@
 //! [`Leases`]: the backend, and its guarantees.
+//!
+//! A user limited to `lh-realm` and the name's own Lease can lock, but `status` and `doctor` fail.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};

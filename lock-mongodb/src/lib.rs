@@ -3,6 +3,10 @@
 //! Applications use it through `leasehold`, with the `mongodb` feature and a URL such as
 //! `mongodb://10.0.0.1,10.0.0.2/app?replicaSet=rs0`. It needs MongoDB 5.0 or later. The protocol is [`lock_cas`].
 //!
+//! A store has one connection to each member, and up to ten more to the primary. After a failure or a silence, it opens a
+//! second set, and waits for one such attempt at a time. Behind a proxy that accepts connections but never answers them, each
+//! attempt takes its whole timeout, so a holder survives only a shorter outage.
+//!
 //! ```no_run
 //! use lock_core::{Clock, Locks, Registry};
 //! use lock_mongodb::MongoDbDriver;

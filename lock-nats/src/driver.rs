@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_cas::{CasConfig, CasStore, on_background};
-use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
+use lock_core::{Clock, Driver, DriverHints, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
 use crate::admin::guarantees::{SURVIVES, facts};
 use crate::admin::init::init;
@@ -42,6 +42,14 @@ impl Driver for NatsDriver {
             at_best: CasStore::<Bucket>::at_best(SURVIVES, true),
             provided: "sync_interval always, and durable=true",
         }
+    }
+
+    fn hints(&self) -> DriverHints {
+        let mut hints = DriverHints::default();
+        hints.opens_lazily = true;
+        hints.selected_by = "account and bucket";
+        hints.tls_parameter = Some("tls=true");
+        hints
     }
 
     fn takes_credentials(&self) -> bool {

@@ -1,4 +1,12 @@
 //! The guarantees, and the probes that test whether the server honours conditional writes.
+//!
+//! Unless the vendor documents them, they are tested on `lh-probe` at connect. The server must accept a write on the current
+//! version, and refuse one on an old version and a second create. If the store claims durability, several writers also race
+//! on one version, and two winners remove every guarantee. Passing does not prove atomicity.
+//!
+//! A handle that may not write `lh-probe` promises nothing, and repeats the test in the background until it may. Commands
+//! that only read skip the test and create nothing. `doctor --read-only` runs it, without the race of creates, if `lh-probe`
+//! exists.
 
 use std::time::Duration;
 

@@ -5,6 +5,9 @@
 //!
 //! Repeating a write is safe, because at most one copy can meet its condition. If an earlier copy did, a later one
 //! reports a conflict, and the transaction then finds its write ID in the record.
+//!
+//! A call that stays unanswered is also sent on a new connection. The open connections are kept until a new one has worked.
+//! MinIO closes a connection after a refused write, so there a shared lease can still depend on a new one.
 
 use std::fmt;
 use std::sync::{Arc, Mutex};

@@ -2,6 +2,17 @@
 //!
 //! Its ticket is removed from the queue record, but that write races with those of all other waiters that come and go.
 //! Until it has succeeded, the release therefore also tries to list the ticket as spent in the holders' record.
+//!
+//! This matters under overload. If the queue is longer than its waiters' time limits allow, each reaches the front just as
+//! it gives up, and the name stays free behind tickets that are being withdrawn. A withdrawal therefore goes before other
+//! writes of the queue. In return, a newcomer's ticket can lose to one withdrawal after another, and its caller can exceed
+//! its wait limit by up to `response_timeout`.
+//!
+//! These tests print the rate under overload and the cost of a grant, in simulated time:
+//!
+//! ```text
+//! cargo test -p lock-cas --test integration -- --nocapture overload grant_transfers
+//! ```
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

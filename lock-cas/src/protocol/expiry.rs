@@ -5,6 +5,13 @@
 //! - **Observation.** This process has seen the entry's beat unchanged for its TTL, from the reply of one call to
 //!   the start of another. It is exact, but a process that has just started cannot use it.
 //! - **The server's clock** has passed the entry's end by the allowed skew.
+//!
+//! For the second proof, a writer stores an upper bound on the end. With a resolution and a skew of one second each, rounding
+//! both dates and allowing for the skew delay that proof by up to three seconds after the TTL, plus the duration of the calls.
+//!
+//! An ended entry stays stored until the next write, even if its holder releases it late. Without a server clock, a new
+//! process must observe it for a whole TTL again. During a move between two such backends, a waiter observes the entry in
+//! one and then in the other, which takes twice as long.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! The realm, which is stored in a dedicated record.
+//!
+//! A handle reloads it when a name's record is missing or names another realm. Losing all records therefore starts a new realm.
 
 use lock_core::{Error, ErrorKind, Realm, Result};
 

@@ -13,7 +13,8 @@ pub(crate) const KEY: &str = "lh-realm";
 /// The end of the realm's text: the bucket's creation time.
 ///
 /// Some servers change that time although the bucket keeps its data. It must not be stored to hide that, because a
-/// restored backup shows the same change, and its tokens repeat.
+/// restored backup shows the same change, and its tokens repeat. A single server before 2.15 writes its own start time
+/// there, both when a stream is edited and into a backup.
 pub(crate) fn id(info: &StreamInfo) -> String {
     format!("{:x}", info.created.as_microsecond())
 }

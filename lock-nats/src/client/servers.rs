@@ -2,6 +2,9 @@
 //!
 //! Any server forwards requests to the bucket's leader. One that is cut off from the others still accepts clients, so a
 //! new connection always starts with the next server.
+//!
+//! Calls wait for one attempt to connect at a time. Each silent address of a host name costs one `connect_timeout`, and so does
+//! a proxy that accepts connections but never answers them. A holder then survives only a shorter outage.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -1,6 +1,14 @@
 //! [`Stream`]: the JetStream calls on the stream behind a bucket.
 //!
 //! The key-value API of `async-nats` is not used: it reads from any replica, and omits the server's clock.
+//!
+//! | call | requests |
+//! |---|---|
+//! | read | `STREAM.MSG.GET`, which only the leader answers |
+//! | write | a publish with `Nats-Expected-Last-Subject-Sequence` |
+//! | delete | `STREAM.PURGE` of the subject up to a sequence number, which leaves a later write alone |
+//! | page for pruning | `STREAM.MSG.GET` with `next_by_subj`, or for several sequence numbers at once |
+//! | watch | a subscription to the subject |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
