@@ -116,6 +116,17 @@ fn sequencer_of_another_lock_is_refused() {
 }
 
 #[test]
+fn only_a_bare_token_of_another_realm_is_told_to_pass_the_sequencer() {
+    let server = RedisServer::start(&[]);
+    let write = |lease: &str| server.cli(&["EVAL", FENCE_SCRIPT, "2", "stock", "fence", lease, "SET", "1"]);
+    assert_eq!(write("x.1.old"), "OK");
+    let refusal = write("x.2.new");
+    assert!(refusal.contains("pass the sequencer") && refusal.contains("adopt the realm"), "{refusal}");
+    let refusal = write(&sequencer("stock", "x.2.new").to_string());
+    assert!(!refusal.contains("pass the sequencer") && refusal.contains("adopt the realm"), "{refusal}");
+}
+
+#[test]
 fn unreadable_marks_admit_nobody_even_after_an_adoption() {
     let server = RedisServer::start(&[]);
     for marks in [

@@ -160,8 +160,10 @@ for _, realm in ipairs(fence.current) do
   end
 end
 if #current == 0 then
+  local is_sequencer = string.find(ARGV[1], '^ls1%.')
+  local move_advice = is_sequencer and '' or 'during a move, pass the sequencer; '
   return redis.error_reply('FENCED the token is of another realm than the fence, which has seen ' ..
-    table.concat(fence.current, '+') .. '; during a move pass the sequencer, or else adopt the realm')
+    table.concat(fence.current, '+') .. '; ' .. move_advice .. 'if the store was replaced or restored, adopt the realm')
 end
 fence.current = current
 
