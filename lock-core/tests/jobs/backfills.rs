@@ -9,9 +9,7 @@ use lock_core::{Clock, ErrorKind, Guard, Job, JobState, Locks, MemoryDriver, Per
 use tokio::time::sleep;
 
 use crate::fixture::SECOND;
-use crate::jobs::health::{health, hourly, job, start, store, succeed};
-use crate::jobs::many_ids::{rewrite, stored};
-use crate::jobs::schedules::{HOUR, MINUTE, schedule, time};
+use crate::jobs::helpers::{HOUR, MINUTE, health, hourly, job, rewrite, schedule, start, store, stored, succeed, time};
 
 /// The hour that a new store's clock shows.
 const NOW: u32 = 10_000;

@@ -6,9 +6,7 @@ use lock_core::testing::TestStore;
 use lock_core::{JobState, LockName, LockStore as _, RunOutcome};
 use tokio::time::sleep;
 
-use crate::jobs::health::{health, hourly, job, marks, store, succeed};
-use crate::jobs::many_ids::stored;
-use crate::jobs::schedules::{MINUTE, time};
+use crate::jobs::helpers::{MINUTE, health, hourly, job, marks, store, stored, succeed, time};
 use crate::jobs::steering::repeat_for;
 
 /// A store with this text, at this many minutes after 03:00.

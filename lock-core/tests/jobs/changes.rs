@@ -4,9 +4,7 @@ use lock_core::testing::{Call, Disturbance, TestStore};
 use lock_core::{ErrorKind, JobState, LockName, LockStore as _};
 use tokio::time::sleep;
 
-use crate::jobs::health::{health, hourly, job, marks, start, store, succeed};
-use crate::jobs::schedules::{HOUR, MINUTE, schedule, time};
-use crate::jobs::several_lines::add_line;
+use crate::jobs::helpers::{HOUR, MINUTE, add_line, health, hourly, job, marks, schedule, start, store, succeed, time};
 use crate::jobs::steering::{repeat_for, skip, store_with_a_run};
 
 /// Moves an hourly job from one minute to another.

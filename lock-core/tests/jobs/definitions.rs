@@ -8,9 +8,9 @@ use tokio::time::sleep;
 use tracing::Level;
 
 use crate::events::logged;
-use crate::jobs::health::{health, hourly, job, marks, start, store, succeed};
-use crate::jobs::schedules::{HOUR, MINUTE, fail_all_calls, schedule, time};
-use crate::jobs::several_lines::add_line;
+use crate::jobs::helpers::{
+    HOUR, MINUTE, add_line, fail_all_calls, health, hourly, job, marks, schedule, start, store, succeed, time,
+};
 use crate::jobs::steering::{repeat_for, skip, store_with_a_run};
 
 /// Rewrites the text without `schedules`, as version 0.1.2 stored it.

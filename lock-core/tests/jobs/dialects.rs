@@ -4,8 +4,7 @@ use lock_core::{ErrorKind, Schedule};
 use tracing::Level;
 
 use crate::events::logged;
-use crate::jobs::health::{job, store};
-use crate::jobs::schedules::{schedule, time};
+use crate::jobs::helpers::{job, schedule, store, time};
 
 fn warnings(text: &str) -> String {
     logged(Level::WARN, async {

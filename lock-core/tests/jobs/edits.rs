@@ -10,8 +10,7 @@ use tracing::Level;
 
 use crate::events::logged;
 use crate::fixture::SECOND;
-use crate::jobs::health::{health, hourly, job, start, store, succeed};
-use crate::jobs::schedules::{HOUR, MINUTE, schedule, time};
+use crate::jobs::helpers::{HOUR, MINUTE, health, hourly, job, schedule, start, store, succeed, time};
 use crate::jobs::steering::{repeat_for, skip, store_with_a_run};
 
 const TWO: &str = "0 2 * * *";

@@ -3,46 +3,11 @@
 use std::time::Duration;
 
 use lock_core::testing::TestStore;
-use lock_core::{ErrorKind, FencedGuard, Job, JobState, JobStatus, Run, Start};
+use lock_core::{ErrorKind, JobState};
 use tokio::time::sleep;
 
 use crate::fixture::SECOND;
-use crate::jobs::many_ids::rewrite;
-use crate::jobs::schedules::{HOUR, MINUTE, schedule, time};
-use crate::jobs::several_lines::add_line;
-
-/// A store whose clock is at the planned time of [`hourly`].
-pub(crate) fn store() -> TestStore {
-    TestStore::new().at_time(time("2027-03-01T03:00Z"))
-}
-
-pub(crate) fn job(store: &TestStore, text: &str) -> Job<FencedGuard> {
-    store.locks().lock("job").on_schedule(schedule(text, "UTC"))
-}
-
-pub(crate) fn hourly(store: &TestStore) -> Job<FencedGuard> {
-    job(store, "0 * * * *")
-}
-
-pub(crate) async fn start(job: Job<FencedGuard>) -> Run<FencedGuard> {
-    match job.start().await.unwrap() {
-        Start::Started(run) => run,
-        Start::Skipped(run) => panic!("skipped for {run:?}"),
-    }
-}
-
-pub(crate) async fn succeed(job: Job<FencedGuard>) {
-    start(job).await.succeed().await.unwrap();
-}
-
-pub(crate) async fn health(store: &TestStore) -> JobStatus {
-    store.locks().job_health("job", None).await.unwrap().remove(0)
-}
-
-/// The states of the planned times, the latest first.
-pub(crate) async fn marks(store: &TestStore) -> Vec<JobState> {
-    health(store).await.due_runs.iter().map(|due| due.state).collect()
-}
+use crate::jobs::helpers::{HOUR, MINUTE, add_line, health, hourly, job, marks, rewrite, start, store, succeed, time};
 
 #[tokio::test(start_paused = true)]
 async fn failure_stands_until_a_later_run_has_succeeded() {

@@ -3,8 +3,7 @@
 use lock_core::testing::{Call, Disturbance, TestStore};
 use lock_core::{FencedGuard, Holder, Job, RunOutcome, Start};
 
-use crate::jobs::health::{start, store, succeed};
-use crate::jobs::schedules::schedule;
+use crate::jobs::helpers::{schedule, start, store, succeed};
 
 fn hourly(store: &TestStore) -> Job<FencedGuard> {
     store.locks().lock("job").as_holder(Holder::from_u128(7)).on_schedule(schedule("0 * * * *", "UTC"))

@@ -2,19 +2,15 @@
 
 use std::ops::Range;
 
-use lock_core::testing::{Call, Disturbance, Random, TestStore};
-use lock_core::{
-    CarryOver, ErrorKind, Guard, Job, LockName, LockStore as _, Locks, MemoryDriver, Registry, RunOutcome, Start,
-    StoredRuns,
-};
+use lock_core::testing::{Call, Disturbance, Random};
+use lock_core::{CarryOver, ErrorKind, Guard, Job, Locks, MemoryDriver, Registry, RunOutcome, Start};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 use tracing::Level;
 
 use crate::events::logged;
 use crate::fixture::SECOND;
-use crate::jobs::health::{hourly, start, store, succeed};
-use crate::jobs::schedules::HOUR;
+use crate::jobs::helpers::{HOUR, hourly, rewrite, start, store, stored, succeed};
 use crate::jobs::steering::skip;
 
 /// The number of IDs that a job lists in its own text.
@@ -34,20 +30,6 @@ pub(crate) async fn pass<G: Guard>(locks: &Locks<G>, ids: Range<usize>) -> usize
         }
     }
     count
-}
-
-pub(crate) async fn stored(store: &TestStore) -> Option<StoredRuns> {
-    store.run_store().unwrap().read_runs(&LockName::new("job").unwrap()).await.unwrap()
-}
-
-pub(crate) async fn rewrite(store: &TestStore, change: impl FnOnce(&mut Value)) {
-    let before = stored(store).await.unwrap();
-    let mut text: Value = serde_json::from_str(&before.text).unwrap();
-    change(&mut text);
-    let name = LockName::new("job").unwrap();
-    assert!(
-        store.run_store().unwrap().replace_runs(&name, None, Some(&before), Some(&text.to_string())).await.unwrap()
-    );
 }
 
 /// An ID that has run, in the reference model.

@@ -17,6 +17,8 @@ mod edits;
 #[cfg(feature = "test-util")]
 mod health;
 #[cfg(feature = "test-util")]
+mod helpers;
+#[cfg(feature = "test-util")]
 mod holders;
 #[cfg(feature = "test-util")]
 mod many_ids;

@@ -3,7 +3,7 @@
 use lock_core::{CarryOver, Clock, Locks, MemoryDriver, Registry, RunOutcome, Start};
 use tokio::time::sleep;
 
-use crate::jobs::schedules::{HOUR, MINUTE, schedule, time};
+use crate::jobs::helpers::{HOUR, MINUTE, schedule, time};
 
 /// One process of each deployment.
 struct Fleet {

@@ -6,9 +6,8 @@ use lock_core::testing::TestStore;
 use lock_core::{CarryOver, FencedGuard, Job, JobState, MemoryDriver, Period, Registry, RunRecord, Start, StoredRuns};
 use tokio::time::sleep;
 
-use crate::jobs::health::{health, hourly, job, start, store, succeed};
-use crate::jobs::many_ids::{import, pass, rewrite, stored};
-use crate::jobs::schedules::{HOUR, time};
+use crate::jobs::helpers::{HOUR, health, hourly, job, rewrite, start, store, stored, succeed, time};
+use crate::jobs::many_ids::{import, pass};
 use crate::jobs::steering::skip;
 
 const OLD_FAILURES: usize = 4;

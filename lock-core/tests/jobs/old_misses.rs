@@ -7,8 +7,7 @@ use lock_core::{FencedGuard, Job, JobState};
 use tokio::time::sleep;
 
 use crate::fixture::SECOND;
-use crate::jobs::health::{health, hourly, job, start, store, succeed};
-use crate::jobs::schedules::{HOUR, MINUTE, schedule, time};
+use crate::jobs::helpers::{HOUR, MINUTE, health, hourly, job, schedule, start, store, succeed, time};
 
 /// The planned time of the hourly job with this number.
 fn hour(number: u32) -> SystemTime {

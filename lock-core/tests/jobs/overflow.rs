@@ -11,9 +11,8 @@ use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use crate::fixture::SECOND;
-use crate::jobs::health::{start, store, succeed};
+use crate::jobs::helpers::{HOUR, start, store, succeed};
 use crate::jobs::many_ids::{LISTED, import, pass};
-use crate::jobs::schedules::HOUR;
 use crate::jobs::steering::skip;
 
 fn entry(id: impl ToString) -> String {

@@ -7,7 +7,7 @@ use lock_core::{ErrorKind, LockName, LossReason, Period, RunOutcome, RunStore, S
 use tokio::time::sleep;
 
 use crate::fixture::{SECOND, break_now, interrupted};
-use crate::jobs::schedules::{MINUTE, job, schedule, started, store};
+use crate::jobs::helpers::{MINUTE, job, schedule, started, store};
 
 #[tokio::test(start_paused = true)]
 async fn period_that_ran_between_the_first_read_and_the_grant_is_skipped() {

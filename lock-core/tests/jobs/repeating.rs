@@ -8,7 +8,7 @@ use lock_core::{FencedGuard, Job, Run, Start};
 use tokio::time::sleep;
 
 use crate::fixture::SECOND;
-use crate::jobs::schedules::{HOUR, MINUTE, fail_all_calls, schedule, time};
+use crate::jobs::helpers::{HOUR, MINUTE, fail_all_calls, schedule, time};
 
 /// A store whose clock is a minute past the planned time of [`hourly`].
 fn store() -> TestStore {

@@ -4,9 +4,7 @@ use lock_core::testing::TestStore;
 use lock_core::{JobState, Period, RunRecord};
 use tokio::time::sleep;
 
-use crate::jobs::health::{health, hourly, job, marks, start, store, succeed};
-use crate::jobs::schedules::{HOUR, MINUTE, schedule, time};
-use crate::jobs::several_lines::add_line;
+use crate::jobs::helpers::{HOUR, MINUTE, add_line, health, hourly, job, marks, schedule, start, store, succeed, time};
 use crate::jobs::steering::{repeat_for, skip};
 
 async fn records_of(store: &TestStore, text: &str) -> usize {

@@ -2,54 +2,21 @@
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use lock_core::testing::{Call, Disturbance, TestStore};
 use lock_core::{
     ErrorKind, FencedGuard, Job, JobState, LockName, LockStore as _, LossReason, Period, Run, RunOutcome, Schedule,
-    Start,
 };
 use tokio::time::{Instant, sleep};
 
 use crate::fixture::SECOND;
-use crate::jobs::several_lines::add_line;
+use crate::jobs::helpers::{HOUR, MINUTE, add_line, fail_all_calls, job, schedule, started, store, time};
 
-pub(crate) const MINUTE: Duration = Duration::from_secs(60);
-pub(crate) const HOUR: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(86_400);
-
-pub(crate) fn time(text: &str) -> SystemTime {
-    text.parse::<jiff::Timestamp>().unwrap().try_into().unwrap()
-}
-
-pub(crate) fn schedule(text: &str, zone: &str) -> Schedule {
-    text.parse::<Schedule>().unwrap().in_time_zone(zone).unwrap()
-}
-
-pub(crate) fn fail_all_calls(store: &TestStore) {
-    for call in [Call::Request, Call::ReadRuns, Call::ReplaceRuns] {
-        store.always(call, Disturbance::Fail);
-    }
-}
-
-/// A store whose clock shows Monday 2027-03-01 at 03:00 UTC.
-pub(crate) fn store() -> TestStore {
-    TestStore::new().at_time(time("2027-03-01T03:00Z"))
-}
-
-pub(crate) fn job(store: &TestStore, text: &str) -> Job<FencedGuard> {
-    store.locks().lock("job").on_schedule(schedule(text, "UTC"))
-}
 
 async fn runs(job: &Job<FencedGuard>) -> bool {
     job.run_once(async |_| Ok::<_, Infallible>(())).await.unwrap().into_option().is_some()
-}
-
-pub(crate) async fn started(job: &Job<FencedGuard>) -> Run<FencedGuard> {
-    match job.start().await.unwrap() {
-        Start::Started(run) => run,
-        Start::Skipped(run) => panic!("skipped for {run:?}"),
-    }
 }
 
 async fn outcomes(store: &TestStore) -> Vec<RunOutcome> {

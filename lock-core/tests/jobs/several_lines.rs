@@ -1,27 +1,13 @@
 //! Names for which version 0.2.0 has stored several active schedules, in paused time. Day 1 is a Monday.
 
 use lock_core::testing::TestStore;
-use lock_core::{ErrorKind, LockName, LockStore as _};
-use serde_json::Value;
+use lock_core::ErrorKind;
 
 use crate::jobs::edits::{cron, line, midnight, passes_check};
-use crate::jobs::health::{job, start};
-use crate::jobs::many_ids::rewrite;
-use crate::jobs::schedules::{HOUR, schedule};
+use crate::jobs::helpers::{HOUR, add_line, job, schedule, start};
 
 const DAILY: &str = "0 3 * * *";
 const WEEKLY: &str = "0 4 * * 0";
-
-/// Declares a further schedule for a known job as version 0.2.0 does, which ends no other.
-pub(crate) async fn add_line(store: &TestStore, text: &str) {
-    let name = LockName::new("other").unwrap();
-    store.locks().lock(&name).on_schedule(schedule(text, "UTC")).declare().await.unwrap();
-    let runs = store.run_store().unwrap();
-    let stored = runs.read_runs(&name).await.unwrap().unwrap();
-    assert!(runs.replace_runs(&name, None, Some(&stored), None).await.unwrap());
-    let other: Value = serde_json::from_str(&stored.text).unwrap();
-    rewrite(store, |job| job["schedules"].as_array_mut().unwrap().push(other["schedules"][0].clone())).await;
-}
 
 async fn store_with_two_lines() -> TestStore {
     let store = TestStore::new().at_time(midnight(6));

@@ -12,7 +12,7 @@ use lock_core::{FencedGuard, Run, Start};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::fixture::SECOND;
-use crate::jobs::schedules::{HOUR, MINUTE, fail_all_calls, schedule};
+use crate::jobs::helpers::{HOUR, MINUTE, fail_all_calls, schedule};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Night {

@@ -7,8 +7,7 @@ use lock_core::testing::TestStore;
 use lock_core::{ErrorKind, FencedGuard, Job, JobState, RunOutcome, RunRecord, Start};
 use tokio::time::sleep;
 
-use crate::jobs::health::{health, hourly, job, marks, start, store, succeed};
-use crate::jobs::schedules::{HOUR, MINUTE, schedule, time};
+use crate::jobs::helpers::{HOUR, MINUTE, health, hourly, job, marks, schedule, start, store, succeed, time};
 
 pub(crate) async fn skip(job: Job<FencedGuard>) -> RunRecord {
     match job.start().await.unwrap() {

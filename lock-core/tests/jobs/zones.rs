@@ -7,8 +7,7 @@ use lock_core::{FencedGuard, Job, Period, Start};
 use tokio::time::sleep;
 
 use crate::jobs::edits::{Line, cron, midnight, passes_check};
-use crate::jobs::health::{health, start, succeed};
-use crate::jobs::schedules::{HOUR, MINUTE, schedule, time};
+use crate::jobs::helpers::{HOUR, MINUTE, health, schedule, start, succeed, time};
 use crate::jobs::steering::{repeat_for, skip};
 
 const SIX_HOURS: &str = "0 */6 * * *";
