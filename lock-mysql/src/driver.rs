@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
+use lock_core::{Clock, Driver, DriverHints, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
 use crate::admin::init;
 use crate::advisory::AdvisoryStore;
@@ -24,6 +24,13 @@ impl Driver for MySqlDriver {
             at_best: lock_sql::AT_BEST,
             provided: "every commit is synced, and no server that lags can take over",
         }
+    }
+
+    fn hints(&self) -> DriverHints {
+        let mut hints = DriverHints::default();
+        hints.selected_by = "database and table";
+        hints.tls_parameter = Some("sslmode=verify-full");
+        hints
     }
 
     fn takes_credentials(&self) -> bool {

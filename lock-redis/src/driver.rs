@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
+use lock_core::{Clock, Driver, DriverHints, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
 use crate::admin::guarantees::BEST_GUARANTEES;
 use crate::config::RedisConfig;
@@ -21,6 +21,13 @@ impl Driver for RedisDriver {
             at_best: BEST_GUARANTEES,
             provided: "one server that syncs every write and has no replica",
         }
+    }
+
+    fn hints(&self) -> DriverHints {
+        let mut hints = DriverHints::default();
+        hints.selected_by = "prefix and database number";
+        hints.tls_parameter = Some("tls=true");
+        hints
     }
 
     fn takes_credentials(&self) -> bool {

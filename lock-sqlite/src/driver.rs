@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use lock_core::{Clock, Driver, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
+use lock_core::{Clock, Driver, DriverHints, LockStore, Registry, Result, StoreKind, StoreUrl, async_trait};
 
 use crate::admin::guarantees::AT_BEST;
 use crate::config::SqliteConfig;
@@ -21,6 +21,13 @@ impl Driver for SqliteDriver {
             at_best: AT_BEST,
             provided: "in a file on a disk",
         }
+    }
+
+    fn hints(&self) -> DriverHints {
+        let mut hints = DriverHints::default();
+        hints.selected_by = "path";
+        hints.has_host_and_port = false;
+        hints
     }
 
     async fn open(&self, url: &StoreUrl, _all: &Registry, _clock: &Clock) -> Result<Arc<dyn LockStore>> {
