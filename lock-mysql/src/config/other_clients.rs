@@ -124,9 +124,24 @@ pub(crate) fn translate(url: &StoreUrl) -> Result<(StoreUrl, TlsChoice)> {
         };
     }
     modes.extend(TlsMode::from_url(&own)?.map(|mode| (mode, "sslmode")));
+    modes.extend(switch_that_verifies(url).map(|key| (VerifyFull, key)));
     let mode = strictest(&modes)?;
     let covers_verification = has_verification_key || own.value("sslmode").is_some() || mode == Some(Disable);
     Ok((own, TlsChoice { mode, covers_verification }))
+}
+
+/// Returns the key of `useSsl=true` in a URL of MariaDB's JDBC driver, which then verifies the server's certificate and
+/// name, unless the URL waives that. For MySQL's driver, the same switch only encrypts.
+fn switch_that_verifies(url: &StoreUrl) -> Option<&str> {
+    let is_on = |value: &str| ["true", "1", "yes", "on"].contains(&value.to_ascii_lowercase().as_str());
+    let find = |name: &str| url.parameters().find(|(key, _)| folded(key) == name);
+    let is_mariadb_driver = url.is_jdbc() && (url.scheme() == "mariadb" || find("permitmysqlscheme").is_some());
+    let is_waived = find("sslmode").is_some() || find("trustservercertificate").is_some_and(|(_, value)| is_on(value));
+    if !is_mariadb_driver || is_waived {
+        return None;
+    }
+    let (key, value) = find("usessl")?;
+    is_on(value).then_some(key)
 }
 
 fn folded(key: &str) -> String {
@@ -183,6 +198,22 @@ mod tests {
             ("connect_timeout=0&username=me", "user=me"),
         ] {
             assert_eq!(read(theirs).unwrap(), read(ours).unwrap(), "{theirs}");
+        }
+    }
+
+    #[test]
+    fn ssl_switch_of_mariadbs_jdbc_driver_verifies_the_server_unless_that_is_waived() {
+        use lock_sql::TlsMode::{Require, VerifyFull};
+        for (url, mode) in [
+            ("jdbc:mariadb://h/db?useSsl=true", VerifyFull),
+            ("jdbc:mariadb://h/db?useSSL=1&trustServerCertificate=false", VerifyFull),
+            ("jdbc:mysql://h/db?useSSL=true&permitMysqlScheme=true", VerifyFull),
+            ("jdbc:mariadb://h/db?useSsl=true&trustServerCertificate=true", Require),
+            ("jdbc:mariadb://h/db?useSsl=true&sslMode=trust", Require),
+            ("jdbc:mysql://h/db?useSSL=true", Require),
+            ("mariadb://h/db?useSSL=true", Require),
+        ] {
+            assert_eq!(MySqlConfig::from_url(&url.parse().unwrap()).unwrap().tls_mode, mode, "{url}");
         }
     }
 

@@ -161,6 +161,8 @@ fn with_ssl_mode(mut url: StoreUrl) -> Result<StoreUrl> {
             ("sslaccept", "accept_invalid_certs") if has_certificate => given.or(Some("require")),
             ("sslaccept", "accept_invalid_certs") => given,
             ("sslfactory", "org.postgresql.ssl.NonValidatingFactory") => given.or(Some("require")),
+            // JDBC verifies the server's certificate and name, whereas libpq only encrypts.
+            ("ssl", "true" | "1" | "require") if url.is_jdbc() => given.or(Some("verify-full")),
             // The certificate requires TLS too, and a verified server.
             ("ssl", "true" | "1" | "require") if has_certificate => given,
             ("ssl", "true" | "1" | "require") => given.or_else(|| {
@@ -230,6 +232,19 @@ mod tests {
         let ours = own("postgres://h/db?ca=/ca.pem&certificate=/c.pem&key=/k.pem&sslmode=verify-full").unwrap();
         assert_eq!(url, ours);
         assert_eq!(url.value("sslrootcert"), None);
+    }
+
+    #[test]
+    fn ssl_switch_of_a_jdbc_url_verifies_the_server_unless_that_is_waived() {
+        for (text, mode) in [
+            ("jdbc:postgresql://h/db?ssl=true", "verify-full"),
+            ("jdbc:postgresql://h/db?ssl=true&sslrootcert=ca.pem&sslcert=c.pem&sslkey=k.pem", "verify-full"),
+            ("jdbc:postgresql://h/db?ssl=true&sslmode=require", "require"),
+            ("jdbc:postgresql://h/db?ssl=true&sslfactory=org.postgresql.ssl.NonValidatingFactory", "require"),
+            ("postgresql://h/db?ssl=true", "require"),
+        ] {
+            assert_eq!(own(text).unwrap().value("sslmode"), Some(mode), "{text}");
+        }
     }
 
     #[test]
