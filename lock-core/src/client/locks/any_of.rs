@@ -96,7 +96,7 @@ impl<G: Guard> AnyOf<G> {
                 Ok(None) => {}
                 // During a shutdown, this may concern only a name that the caller holds.
                 Err(error) if error.kind() == ErrorKind::Closed => {}
-                Err(error) if error.is_retryable() => {
+                Err(error) if is_worth_waiting(lock, &error) => {
                     drop(lookahead);
                     return self.wait_after_failure(lock, error, started).await;
                 }
@@ -131,7 +131,7 @@ impl<G: Guard> AnyOf<G> {
                 Ok(Some(guard)) => return Ok(guard),
                 Ok(None) => {}
                 Err(error) if error.kind() == ErrorKind::Closed => closed = Some(error),
-                Err(error) if error.is_retryable() => {
+                Err(error) if is_worth_waiting(lock, &error) => {
                     drop(lookahead);
                     return self.wait_after_failure(lock, error, started).await;
                 }
@@ -257,4 +257,10 @@ impl<G: Guard> Clone for AnyOf<G> {
     fn clone(&self) -> Self {
         AnyOf(self.0.clone())
     }
+}
+
+/// True if a wait retries this error of a try. That includes a refusal of a deferred store's first connection.
+fn is_worth_waiting<G: Guard>(lock: &Lock<G>, error: &Error) -> bool {
+    let is_connected = lock.owner().engine().store.is_connected();
+    error.is_retryable() || (error.kind() == ErrorKind::Denied && !is_connected)
 }
