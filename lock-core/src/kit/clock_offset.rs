@@ -38,7 +38,8 @@ impl ClockOffset {
         if self.distance <= MAX_SLEWED_OFFSET {
             return Finding::info(CODE, "the server's wall clock agrees with this machine's");
         }
-        let (distance, side) = (self.distance, if self.is_ahead { "ahead of" } else { "behind" });
+        let distance = self.distance;
+        let side = if self.is_ahead { "ahead of" } else { "behind" };
         let text = format!(
             "the server's wall clock is {distance:.1?} {side} this machine's, so leases will expire early or late \
              when it is corrected; synchronize both with NTP, and do not set a clock manually while locks are held"

@@ -67,7 +67,8 @@ struct Ticket(Arc<Waiter>);
 impl ConcurrencyLimit {
     /// A limit of this number of calls.
     pub fn new(max_in_flight: usize) -> ConcurrencyLimit {
-        let (waiting, issued) = (VecDeque::new(), VecDeque::new());
+        let waiting = VecDeque::new();
+        let issued = VecDeque::new();
         let state = State { max_in_flight, free: max_in_flight, waiting, issued };
         ConcurrencyLimit(Arc::new(Mutex::new(state)))
     }

@@ -93,7 +93,8 @@ impl<Op: Send + 'static, Reply: Send + 'static> Batcher<Op, Reply> {
     /// A batcher with at most `max_batch` operations in one call, and one call in flight. `store` is
     /// the name in error texts.
     pub fn new(store: &'static str, max_batch: usize) -> Batcher<Op, Reply> {
-        let (runtime, state) = (runtime::for_caller, Mutex::new(State::new()));
+        let runtime = runtime::for_caller;
+        let state = Mutex::new(State::new());
         let limits = Limits { batch: max_batch, target_in_flight: 1, max_in_flight: 1 };
         Batcher { store, limits, runtime, state }
     }
@@ -274,7 +275,9 @@ impl<E: BatchExecutor> Sender<E> {
     async fn run(mut self) {
         while let Some(mut batch) = self.executor.batcher().next_batch(self.lane) {
             let has_several_ops = batch.len() > 1;
-            batch.iter_mut().for_each(|pending| pending.reply.set_sent());
+            for pending in batch.iter_mut() {
+                pending.reply.set_sent();
+            }
             let call = async {
                 self.executor.clone().execute(batch).await;
                 Ok(())

@@ -31,7 +31,8 @@ impl<Op, Reply> PendingOp<Op, Reply> {
     /// Splits a batch into as few parts as possible without a duplicate key in any part. Operations without a
     /// key may go in any part.
     pub fn split_by_key<K: Eq + Hash>(batch: Vec<Self>, key: impl Fn(&Op) -> Option<K>) -> Vec<Vec<Self>> {
-        let (mut parts, mut next_parts) = (vec![Vec::new()], HashMap::<K, usize>::new());
+        let mut parts = vec![Vec::new()];
+        let mut next_parts = HashMap::<K, usize>::new();
         for pending in batch {
             let part = key(&pending.op).map_or(0, |key| {
                 let next = next_parts.entry(key).or_default();
@@ -47,6 +48,8 @@ impl<Op, Reply> PendingOp<Op, Reply> {
 
     /// Fails all of these operations for the same reason.
     pub fn reject_all(all: impl IntoIterator<Item = PendingOp<Op, Reply>>, error: &Error) {
-        all.into_iter().for_each(|pending| pending.reply.send(Err(error.clone())));
+        for pending in all {
+            pending.reply.send(Err(error.clone()));
+        }
     }
 }

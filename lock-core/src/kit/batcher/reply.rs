@@ -6,8 +6,11 @@ use tokio::sync::oneshot;
 
 use crate::types::{Effect, Error, Result};
 
-/// The reply or, without one, the operation's possible effect.
-type Delivery<T> = Result<Result<T>, Effect>;
+enum Delivery<T> {
+    Reply(Result<T>),
+    /// The sender was dropped, after the operation may have had this effect.
+    NoReply(Effect),
+}
 
 /// A channel for the reply to one operation.
 pub fn reply_channel<T>() -> (ReplySender<T>, ReplyReceiver<T>) {
@@ -38,7 +41,7 @@ impl<T> ReplySender<T> {
     pub fn send(mut self, reply: Result<T>) {
         if let Some(sender) = self.sender.take() {
             // The caller may have gone.
-            let _ = sender.send(Ok(reply));
+            let _ = sender.send(Delivery::Reply(reply));
         }
     }
 }
@@ -46,7 +49,7 @@ impl<T> ReplySender<T> {
 impl<T> Drop for ReplySender<T> {
     fn drop(&mut self) {
         if let Some(sender) = self.sender.take() {
-            let _ = sender.send(Err(self.effect));
+            let _ = sender.send(Delivery::NoReply(self.effect));
         }
     }
 }
@@ -67,8 +70,8 @@ impl<T> ReplyReceiver<T> {
     /// An unsent operation is skipped; a sent one continues.
     pub async fn recv(self, no_reply: impl FnOnce(Effect) -> Error) -> Result<T> {
         match self.0.await {
-            Ok(Ok(reply)) => reply,
-            Ok(Err(effect)) => Err(no_reply(effect)),
+            Ok(Delivery::Reply(reply)) => reply,
+            Ok(Delivery::NoReply(effect)) => Err(no_reply(effect)),
             Err(_) => Err(no_reply(Effect::Unknown)),
         }
     }
