@@ -171,14 +171,14 @@ impl Filesystem {
 }
 
 /// Returns a warning if the file at `path` is in a systemd service's private `/tmp` or `/var/tmp`.
-pub fn private_tmp_warning(path: &Path) -> Option<String> {
+fn private_tmp_warning(path: &Path) -> Option<String> {
     if !mounts::is_private_tmp(path) {
         return None;
     }
     Some(format!("{} is {IN_PRIVATE_TMP}; {PRIVATE_TMP_REMEDY}", path.display()))
 }
 
-/// Logs the [`private_tmp_warning`] for `path`, if there is one.
+/// Logs a warning if the file at `path` is in a systemd service's private `/tmp` or `/var/tmp`.
 pub fn warn_of_private_tmp(path: &Path) {
     if let Some(warning) = private_tmp_warning(path) {
         // The field makes the command print the warning without a terminal too.
