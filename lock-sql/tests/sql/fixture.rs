@@ -4,15 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use lock_conformance::steps::patient;
-use lock_core::{Clock, LockStore, Locks, Registry, Result};
-use lock_mysql::MySqlDriver;
-use lock_postgres::PostgresDriver;
+use lock_core::{Clock, LockStore, Locks, Result};
 use lock_testkit::Proxy;
 pub(crate) use lock_testkit::fixture::LONG_TTL;
 use lock_testkit::fixture::retry;
 
 use crate::application::{Pool, Transaction};
 use crate::server::Server;
+pub(crate) use crate::server::{init, registry};
 
 /// Runs each scenario as a test in a module `postgres`, and in a module `mysql`. `./test.sh STORE` selects by that name.
 macro_rules! on_both_servers {
@@ -72,14 +71,6 @@ impl<S: Server> Table<S> {
         let own = format!(":{}/", self.server.port());
         open(&self.url(keys).replace(&own, &format!(":{}/", proxy.port()))).await
     }
-}
-
-pub(crate) fn registry() -> Registry {
-    Registry::new().with(PostgresDriver).with(MySqlDriver)
-}
-
-pub(crate) async fn init(url: &str) {
-    registry().init(&patient(url).unwrap()).await.unwrap();
 }
 
 pub(crate) async fn try_open(url: &str) -> Result<Arc<dyn LockStore>> {

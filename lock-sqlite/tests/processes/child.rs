@@ -1,6 +1,5 @@
 //! The child processes of these tests.
 
-use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
@@ -8,6 +7,7 @@ use lock_core::{Attempt, Claim, Clock, Fault, LockName, LockStore, Locks, Releas
 use lock_sqlite::{SqliteConfig, SqliteStore};
 
 use crate::fixture::{TTL, claim, connect, expect_held, token};
+use crate::lines::{print_line, read_line};
 use crate::{jobs, load, reentrant};
 
 /// Runs a child. It prints a line after each step, and reads a line wherever the test decides when it continues.
@@ -115,15 +115,6 @@ async fn count(store: SqliteStore, counter: &Path, times: &str) {
         print_line(format!("{} {count}", guard.token().number()));
         guard.release().await.unwrap();
     }
-}
-
-pub(crate) fn print_line(line: impl std::fmt::Display) {
-    let mut out = std::io::stdout().lock();
-    writeln!(out, "{line}").and_then(|()| out.flush()).unwrap();
-}
-
-pub(crate) fn read_line() {
-    std::io::stdin().read_line(&mut String::new()).unwrap();
 }
 
 fn next_line() -> Option<String> {

@@ -6,8 +6,8 @@ use lock_core::{LockStore, Locks};
 use lock_sqlite::SqliteStore;
 use lock_testkit::eventually;
 
-use crate::child::print_line;
 use crate::fixture::{TestDir, claim, free, holders};
+use crate::lines::print_line;
 use crate::path_of;
 use crate::process::Process;
 

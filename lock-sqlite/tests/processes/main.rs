@@ -9,6 +9,7 @@ mod disk;
 #[path = "../fixture/mod.rs"]
 mod fixture;
 mod jobs;
+mod lines;
 mod load;
 mod paths;
 mod process;

@@ -8,8 +8,8 @@ use lock_core::{Holder, Locks};
 use lock_sqlite::{SqliteConfig, SqliteStore};
 use tokio::task::JoinSet;
 
-use crate::child::{print_line, read_line};
 use crate::fixture::TestDir;
+use crate::lines::{print_line, read_line};
 use crate::process::Process;
 
 const TASKS: u32 = 3;

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::Share;
+use lock_conformance::steps::patient;
+use lock_core::{Registry, Share};
+use lock_mysql::MySqlDriver;
+use lock_postgres::PostgresDriver;
 use lock_testkit::{Authority, PgBouncer};
 
 pub(crate) trait Server: Sized + Send + Sync + 'static {
@@ -71,6 +74,14 @@ pub(crate) trait Server: Sized + Send + Sync + 'static {
     async fn prune(url: &str, idle: Duration) -> u64;
     /// The URLs over which concurrent requests must behave alike, and the pooler that one of them needs.
     fn routes(&self, url: &str) -> (Option<PgBouncer>, Vec<String>);
+}
+
+pub(crate) fn registry() -> Registry {
+    Registry::new().with(PostgresDriver).with(MySqlDriver)
+}
+
+pub(crate) async fn init(url: &str) {
+    registry().init(&patient(url).unwrap()).await.unwrap();
 }
 
 /// The methods that both test servers have under the same names.

@@ -8,8 +8,7 @@ use lock_core::Share;
 use lock_mysql::{MySqlConfig, MySqlStore};
 use lock_testkit::{Authority, MariaDb, PgBouncer};
 
-use super::Server;
-use crate::fixture::init;
+use super::{Server, init};
 
 impl Server for MariaDb {
     const ADMIN: &str = "root";

@@ -6,8 +6,7 @@ use lock_core::Share;
 use lock_postgres::{PostgresConfig, PostgresStore};
 use lock_testkit::{Authority, PgBouncer, PostgresServer};
 
-use super::Server;
-use crate::fixture::init;
+use super::{Server, init};
 
 impl Server for PostgresServer {
     const ADMIN: &str = "postgres";
