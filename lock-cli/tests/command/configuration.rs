@@ -17,11 +17,19 @@ fn exec(command: &mut Command) -> CommandOutput {
     CommandOutput::of(command.output().unwrap())
 }
 
+fn url_of(sandbox: &Sandbox, file: &str) -> String {
+    format!("sqlite:{}", sandbox.path(file).display())
+}
+
 /// A directory with an application's configuration file that has two profiles.
 fn configured() -> Sandbox {
     let sandbox = Sandbox::new();
-    let text = "port = 80\n[locks.reports]\nurl = 'sqlite:reports.db'\nttl = '7m'\n\
-                [locks.ledger]\nstore = { scheme = 'sqlite', path = 'ledger.db' }\npurpose = 'correctness'\n";
+    let reports = url_of(&sandbox, "reports.db");
+    let ledger = sandbox.path("ledger.db");
+    let text = format!(
+        "port = 80\n[locks.reports]\nurl = '{reports}'\nttl = '7m'\n\
+         [locks.ledger]\nstore = {{ scheme = 'sqlite', path = {ledger:?} }}\npurpose = 'correctness'\n"
+    );
     std::fs::write(sandbox.path("service.toml"), text).unwrap();
     sandbox
 }
@@ -53,21 +61,21 @@ fn profile_sets_the_store_and_ttl() {
     let sandbox = configured();
     let job =
         ["--config", "service.toml", "--profile", "reports", "run", "job", "--", "sh", "-c", "$LEASEHOLD status job"];
-    let result = exec(leasehold(&sandbox, &job).env("LEASEHOLD_STORE", "sqlite:reports.db"));
+    let result = exec(leasehold(&sandbox, &job).env("LEASEHOLD_STORE", url_of(&sandbox, "reports.db")));
     assert!(result.out.contains("held by") && result.out.contains("ends in    6m"), "{result:?}");
     assert!(sandbox.path("reports.db").exists() && !sandbox.path("ledger.db").exists());
     // The environment can also select the file and profile, and override the profile's store.
     let mut listed = leasehold(&sandbox, &["list"]);
     listed.env("LEASEHOLD_CONFIG", sandbox.path("service.toml")).env("LEASEHOLD_PROFILE", "reports");
     assert_eq!(exec(&mut listed).code, Some(0));
-    let moved = exec(listed.env("LEASEHOLD_LOCKS_REPORTS_URL", "sqlite:elsewhere.db"));
+    let moved = exec(listed.env("LEASEHOLD_LOCKS_REPORTS_URL", url_of(&sandbox, "elsewhere.db")));
     assert!(moved.code == Some(78) && moved.err.contains("elsewhere.db"), "{moved:?}");
 }
 
 #[test]
 fn single_profile_is_the_default() {
     let sandbox = configured();
-    std::fs::write(sandbox.path("one.toml"), "[locks.a]\nurl = 'sqlite:reports.db'\n").unwrap();
+    std::fs::write(sandbox.path("one.toml"), format!("[locks.a]\nurl = '{}'", url_of(&sandbox, "reports.db"))).unwrap();
     let result = exec(&mut leasehold(&sandbox, &["--config", "one.toml", "run", "job", "--", "echo", "held"]));
     assert_eq!((result.code, result.out.as_str()), (Some(0), "held\n"), "{result:?}");
     assert!(sandbox.path("reports.db").exists());
@@ -99,7 +107,7 @@ fn incomplete_settings_are_named() {
     let mut run = leasehold(&sandbox, &["--store", "sqlite:a.db", "run", "job", "--", "true"]);
     assert_eq!(exec(run.env("LEASEHOLD_STORE", "")).code, Some(0));
     let mut run = leasehold(&sandbox, &["run", "job", "--", "true"]);
-    assert_eq!(exec(run.env("LEASEHOLD_STORE", "sqlite:a.db").env("LEASEHOLD_CONFIG", "")).code, Some(0));
+    assert_eq!(exec(run.env("LEASEHOLD_STORE", sandbox.store()).env("LEASEHOLD_CONFIG", "")).code, Some(0));
 }
 
 #[test]

@@ -42,7 +42,8 @@ fn init_fails_if_the_sqlite_file_cannot_be_created() {
 #[test]
 fn init_creates_each_sqlite_member_of_a_quorum() {
     let sandbox = Sandbox::new();
-    let profile = "[locks.app]\nmembers = ['sqlite:a.db', 'sqlite:b.db', 'sqlite:c.db']";
+    let members = ["a.db", "b.db", "c.db"].map(|file| format!("sqlite:{}", sandbox.path(file).display()));
+    let profile = format!("[locks.app]\nmembers = {members:?}");
     std::fs::write(sandbox.path("quorum.toml"), profile).unwrap();
     assert_eq!(sandbox.exec(&["--config", "quorum.toml", "init"]).code, Some(0));
     for member in ["a.db", "b.db", "c.db"] {

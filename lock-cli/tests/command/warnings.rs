@@ -57,18 +57,6 @@ fn suspicious_arguments_warn() {
     warns(&mut leasehold(&sandbox, "init --print sqlite:///locks.db"), "SQLAlchemy");
 }
 
-#[test]
-fn suspicious_profile_warns() {
-    let sandbox = Sandbox::new();
-    for settings in ["url = 'sqlite:a.db'", "store = { scheme = 'sqlite', path = 'a.db' }"] {
-        std::fs::write(sandbox.path("c.toml"), format!("[locks.a]\n{settings}")).unwrap();
-        assert_eq!(
-            warns(&mut leasehold(&sandbox, "--config c.toml init --print"), "relative SQLite path").code,
-            Some(0)
-        );
-    }
-}
-
 /// Checks that the line succeeds with this advice on a terminal, and without any when piped or with `-q`.
 fn advises(sandbox: &Sandbox, line: &str, expected: &str) {
     assert_eq!(warns(&mut leasehold(sandbox, line), "").code, Some(0), "{line}");

@@ -36,14 +36,15 @@ fn covers(actual: &Value, expected: &Value, types_only: bool) -> bool {
     }
 }
 
-fn replay(program: &Program) {
+fn replay(version: fn(&str) -> Program) {
     for part in fixture(&fixture_name("commands", releases::last())).split("\n\n# ") {
-        replay_part(program, part);
+        replay_part(version, part);
     }
 }
 
-fn replay_part(program: &Program, part: &str) {
+fn replay_part(version: fn(&str) -> Program, part: &str) {
     let directory = tempfile::tempdir().unwrap();
+    let program = version(&format!("sqlite:{}/locks.db", directory.path().display()));
     let mut failures = Vec::new();
     for case in part.split("\n$ ").skip(1) {
         let (line, rest) = case.split_once('\n').unwrap();
@@ -68,7 +69,7 @@ fn replay_part(program: &Program, part: &str) {
 
 #[test]
 fn command_lines_give_the_same_results() {
-    replay(&Program::today("sqlite:locks.db"));
+    replay(Program::today);
 }
 
 #[test]
@@ -83,5 +84,5 @@ fn the_options_of_torture_are_accepted() {
 #[test]
 #[ignore = "full tier"]
 fn last_release_prints_its_transcript() {
-    replay(&Program::released("sqlite:locks.db"));
+    replay(Program::released);
 }

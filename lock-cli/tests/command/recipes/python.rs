@@ -51,7 +51,8 @@ fn block_holds_the_lock_and_gets_a_sequencer() {
 #[test]
 #[ignore = "full tier"]
 fn block_holds_the_lock_on_a_store_without_sequencers() {
-    let sandbox = Sandbox::at("sqlite:locks.db?durable=false".to_owned());
+    let directory = tempfile::tempdir().unwrap();
+    let sandbox = Sandbox::at(format!("sqlite:{}/locks.db?durable=false", directory.path().display()));
     let python = start(&sandbox);
     assert_eq!(sandbox.line("held"), "");
     assert_eq!(try_lock(&sandbox), Some(75));
