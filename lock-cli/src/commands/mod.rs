@@ -134,6 +134,11 @@ fn open<'a>(
         })
         .await?;
         store::require_persistent(&chosen)?;
-        Ok(OPENED.get_or_init(|| locks).clone())
+        Ok(close_at_exit(locks))
     })
+}
+
+/// Leaves it to [`run`] to close this store. Returns the handle to use, which is the first one that was opened.
+fn close_at_exit(locks: Locks) -> Locks {
+    OPENED.get_or_init(|| locks).clone()
 }

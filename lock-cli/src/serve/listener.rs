@@ -2,7 +2,6 @@
 //!
 //! It uses hyper directly, because `axum` would still need these limits, and there are only a few routes.
 
-use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use std::{io, net, thread};
@@ -47,11 +46,7 @@ impl Connection {
 }
 
 /// Serves requests on a dedicated thread. On the scanner's, each call to the store would queue behind every viewer.
-pub(crate) async fn listen(
-    listener: net::TcpListener,
-    access: Access,
-    monitor: Arc<Monitor>,
-) -> io::Result<Infallible> {
+pub(crate) async fn listen(listener: net::TcpListener, access: Access, monitor: Arc<Monitor>) -> io::Result<!> {
     let (sender, ended) = oneshot::channel();
     thread::Builder::new().name("leasehold-http".to_owned()).spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -60,7 +55,7 @@ pub(crate) async fn listen(
     ended.await.map_err(io::Error::other)?
 }
 
-async fn accept(listener: net::TcpListener, access: Access, monitor: Arc<Monitor>) -> io::Result<Infallible> {
+async fn accept(listener: net::TcpListener, access: Access, monitor: Arc<Monitor>) -> io::Result<!> {
     listener.set_nonblocking(true)?;
     let listener = TcpListener::from_std(listener)?;
     let access = Arc::new(access);
@@ -112,7 +107,7 @@ async fn serve(stream: TcpStream, access: Arc<Access>, monitor: Arc<Monitor>, wa
             *locked(&waiting_since) = None;
             let response = routes::respond(&request, &access, &monitor).await;
             *locked(&waiting_since) = Some(Instant::now());
-            Ok::<_, Infallible>(response)
+            Ok::<_, !>(response)
         }
     });
     let mut http = http1::Builder::new();
