@@ -1,24 +1,27 @@
 //! [`Access`]: who may read the server's responses.
 
 use std::net::IpAddr;
-use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap};
 use hyper::http::uri::Authority;
-use leasehold::Error;
-use leasehold::store::kit::{Reloading, read_text};
 use subtle::ConstantTimeEq as _;
 
+use super::token::Token;
 use crate::cli::Serve;
 use crate::failure::Failure;
 
-const MIN_TOKEN_BYTES: usize = 16;
-const MAX_TOKEN_FILE_BYTES: u64 = 4096;
+/// Why a request that needs the token is refused.
+pub(super) enum Refusal {
+    /// The request has no token, or another one.
+    WrongToken,
+    /// The token file has no valid token.
+    NoToken,
+}
 
 pub(crate) struct Access {
-    token: Option<Reloading<String>>,
+    token: Option<Token>,
     is_loopback: bool,
     hosts: Vec<String>,
 }
@@ -26,7 +29,7 @@ pub(crate) struct Access {
 impl Access {
     /// Refuses a command line that would expose the store by accident.
     pub(crate) fn new(args: &Serve) -> Result<Access, Failure> {
-        let token = args.token_file.as_deref().map(follow_token_file).transpose()?;
+        let token = args.token_file.as_deref().map(Token::open).transpose()?;
         let is_loopback = args.listen.ip().to_canonical().is_loopback();
         if !is_loopback && token.is_none() && !args.no_auth {
             return Err(Failure::usage(format!(
@@ -56,10 +59,12 @@ impl Access {
     }
 
     /// Checks the token, if one is required. The file is read for each check, so a replaced token is refused at once.
-    pub(super) fn is_authorized(&self, headers: &HeaderMap) -> bool {
-        let Some(token) = &self.token else { return true };
-        let Some(sent) = sent_token(headers) else { return false };
-        sent.ct_eq(token.current_blocking().as_bytes()).into()
+    pub(super) fn authorize(&self, headers: &HeaderMap) -> Result<(), Refusal> {
+        let Some(token) = &self.token else { return Ok(()) };
+        let current = token.current().ok_or(Refusal::NoToken)?;
+        let sent = sent_token(headers).ok_or(Refusal::WrongToken)?;
+        let is_same = bool::from(sent.ct_eq(current.as_bytes()));
+        if is_same { Ok(()) } else { Err(Refusal::WrongToken) }
     }
 }
 
@@ -73,32 +78,12 @@ fn sent_token(headers: &HeaderMap) -> Option<Vec<u8>> {
     }
 }
 
-fn follow_token_file(file: &Path) -> Result<Reloading<String>, Error> {
-    let first = read_token(file)?;
-    let file = file.to_owned();
-    Ok(Reloading::new(first, vec![file.clone()], move || read_token(&file)))
-}
-
-fn read_token(file: &Path) -> Result<String, Error> {
-    let refused = |why: String| Error::invalid_config(format!("token file {}: {why}", file.display()));
-    // The token itself may have been given in place of the path.
-    let text = read_text(file, MAX_TOKEN_FILE_BYTES)
-        .map_err(|error| Error::invalid_config(format!("cannot read the --token-file: {error}")))?;
-    let token = text.trim();
-    if token.len() < MIN_TOKEN_BYTES || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(refused(format!(
-            "expected at least {MIN_TOKEN_BYTES} ASCII characters without spaces; create it with `openssl rand -hex 32`"
-        )));
-    }
-    Ok(token.to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn allowed(is_loopback: bool, token: Option<&str>) -> Vec<&'static str> {
-        let token = token.map(|token| Reloading::fixed(token.to_owned()));
+        let token = token.map(|token| Token::Fixed(token.to_owned()));
         let access = Access { token, is_loopback, hosts: vec!["Proxy.example".to_owned()] };
         let hosts = ["", "localhost:1", "[::1]:1", "proxy.example", "192.0.2.1:1", "localhost.example"];
         let headers = |host: &str| HeaderMap::from_iter([(HOST, host.parse().unwrap())]);

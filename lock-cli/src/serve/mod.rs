@@ -7,7 +7,7 @@
 //! | `name` | a name without its secrets, and searches in it |
 //! | `monitor` | [`Monitor`]: the latest scan, and whether anybody wants another |
 //! | `json`, `metrics` | a scan as JSON, and in Prometheus's text format |
-//! | `access` | [`Access`]: the checks of the `Host` header and the token |
+//! | `access`, `token` | [`Access`]: the checks of the `Host` header and the token |
 //! | `probe` | the requests that need no token, and answer only yes or no |
 //! | `routes`, `listener` | from a request to a response; connections and their limits |
 //! | `assets/` | the page |
@@ -23,6 +23,7 @@ mod queues;
 mod records;
 mod routes;
 mod scan;
+mod token;
 
 pub(crate) use self::access::Access;
 pub(crate) use self::listener::listen;

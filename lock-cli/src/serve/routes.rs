@@ -5,7 +5,7 @@ use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use super::access::Access;
+use super::access::{Access, Refusal};
 use super::monitor::Monitor;
 use super::probe::{self, Probe};
 use super::scan::Scan;
@@ -42,12 +42,10 @@ async fn admit_and_route(request: &Parts, access: &Access, monitor: &Monitor) ->
     let path = request.uri.path();
     let query = request.uri.query().unwrap_or_default();
     let probe = Probe::parse(path, query);
-    if probe.is_none() && !access.is_authorized(&request.headers) {
-        let response = line(StatusCode::UNAUTHORIZED, "send the token as a bearer token, or as any user's password");
-        // If an open page has a replaced token, a Basic challenge would open a password dialog at each of its polls.
-        let is_refused_poll = path == "/page.json" && request.headers.contains_key(header::AUTHORIZATION);
-        let challenge = if is_refused_poll { "Bearer realm=\"leasehold\"" } else { "Basic realm=\"leasehold\"" };
-        return with_header(response, header::WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
+    if probe.is_none()
+        && let Err(refusal) = access.authorize(&request.headers)
+    {
+        return refuse(&refusal, path);
     }
     let is_read = request.method == Method::GET || request.method == Method::HEAD;
     // HAProxy probes with OPTIONS unless it is given a method.
@@ -63,6 +61,27 @@ async fn admit_and_route(request: &Parts, access: &Access, monitor: &Monitor) ->
         },
         Some(Err(problem)) => line(StatusCode::BAD_REQUEST, &problem),
         None => route(path, query, monitor).await,
+    }
+}
+
+fn refuse(refusal: &Refusal, path: &str) -> Response {
+    match refusal {
+        Refusal::WrongToken => {
+            let response =
+                line(StatusCode::UNAUTHORIZED, "send the token as a bearer token, or as any user's password");
+            // If an open page has a replaced token, a Basic challenge would open a password dialog at each of its polls.
+            // A browser needs none there, because it sends the page's password unasked.
+            let challenge =
+                if path == "/page.json" { "Bearer realm=\"leasehold\"" } else { "Basic realm=\"leasehold\"" };
+            with_header(response, header::WWW_AUTHENTICATE, HeaderValue::from_static(challenge))
+        }
+        // The file is also empty for a moment while it is rewritten, and one 401 makes a browser forget its password.
+        Refusal::NoToken => {
+            let response =
+                line(StatusCode::SERVICE_UNAVAILABLE, "the --token-file has no valid token; write one to it");
+            // By this header, the page tells the refusal from a proxy's error.
+            with_header(response, HeaderName::from_static("x-token-file"), HeaderValue::from_static("invalid"))
+        }
     }
 }
 

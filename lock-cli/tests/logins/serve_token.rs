@@ -18,9 +18,9 @@ fn serve_follows_its_token_file_on_redis() {
     let accepted = || [FIRST, SECOND, "second"].map(|token| host::get(port, "/", token).starts_with("HTTP/1.1 200"));
     assert_eq!(accepted(), [true, false, false]);
     host.remove("token");
-    assert_eq!(accepted(), [true, false, false]);
+    assert_eq!(accepted(), [false, false, false]);
     host.write("token", "second");
-    assert_eq!(accepted(), [true, false, false]);
+    assert_eq!(accepted(), [false, false, false]);
     host.write("token", SECOND);
     assert_eq!(accepted(), [false, true, false]);
 }

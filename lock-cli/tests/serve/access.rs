@@ -80,8 +80,41 @@ fn replaced_token_opens_a_password_dialog_only_on_a_reload() {
     let challenge = |request, headers| server.send(request, headers).headers["www-authenticate"].clone();
     let replaced = ["Authorization: Basic Og=="];
     assert!(challenge("GET /page.json", &replaced).starts_with("Bearer "));
-    assert!(challenge("GET /page.json", &[]).starts_with("Basic "));
+    // After the first refusal, a browser sends no password.
+    assert!(challenge("GET /page.json", &[]).starts_with("Bearer "));
     assert!(challenge("GET /", &replaced).starts_with("Basic "));
+}
+
+#[test]
+fn token_file_without_a_token_admits_only_probes() {
+    let store = Store::sqlite();
+    let file = store.path("token");
+    fs::write(&file, "0123456789abcdef").unwrap();
+    let server = store.serve(&["--token-file", "token"]);
+    let status = |path: &str| server.send(&format!("GET {path}"), &["Authorization: Bearer 0123456789abcdef"]).status;
+    for text in [None, Some(""), Some("short")] {
+        match text {
+            Some(text) => fs::write(&file, text).unwrap(),
+            None => fs::remove_file(&file).unwrap(),
+        }
+        assert_eq!(PATHS.map(status), [503; PATHS.len()], "{text:?}");
+        server.wait_for_status("/healthz", 200);
+    }
+    assert_eq!(server.log().matches("--token-file").count(), 1, "{}", server.log());
+    fs::write(&file, "0123456789abcdef").unwrap();
+    assert_eq!(status("/"), 200);
+}
+
+#[test]
+fn token_from_a_pipe_stays_valid() {
+    let store = Store::sqlite();
+    let pipe = store.path("token");
+    assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    std::thread::spawn(move || fs::write(pipe, "0123456789abcdef").unwrap());
+    let server = store.serve(&["--token-file", "token"]);
+    for _ in 0..2 {
+        assert_eq!(server.send("GET /", &["Authorization: Bearer 0123456789abcdef"]).status, 200);
+    }
 }
 
 #[test]

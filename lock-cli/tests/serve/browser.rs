@@ -82,6 +82,16 @@ impl Browser {
         self.evaluate(&format!("getSelection().selectAllChildren({element})"));
     }
 
+    /// Drags the mouse from the left edge of an element to its right edge.
+    pub(crate) fn drag_across(&self, selector: &str) {
+        let rect = self.evaluate(&format!("document.querySelector('{selector}').getBoundingClientRect().toJSON()"));
+        let edge = |name: &str| rect[name].as_f64().unwrap() as i64;
+        let move_to = |x: i64| json!({ "type": "pointerMove", "x": x, "y": (edge("top") + edge("bottom")) / 2 });
+        let button = |kind: &str| json!({ "type": kind, "button": 0 });
+        let actions = [move_to(edge("left") + 1), button("pointerDown"), move_to(edge("right")), button("pointerUp")];
+        self.post("actions", &json!({ "actions": [{ "type": "pointer", "id": "mouse", "actions": actions }] }));
+    }
+
     /// What the user would copy.
     pub(crate) fn selection(&self) -> String {
         self.evaluate("getSelection().toString()").as_str().unwrap().to_owned()

@@ -40,6 +40,11 @@ fn replaced_token_is_named_as_the_cause() {
     browser.open(&format!("http://me:0123456789abcdef@127.0.0.1:{}/", server.port));
     browser.wait_for("#locks", "deploy");
 
+    fs::write(store.path("token"), "").unwrap();
+    browser.wait_for("#outage", "leasehold serve has no token");
+    fs::write(store.path("token"), "0123456789abcdef").unwrap();
+    browser.wait_for("#freshness", "Live");
+
     fs::write(store.path("token"), "another-token-0123456789").unwrap();
     browser.wait_for("#outage", "The token is no longer accepted");
     browser.wait_for("#locks", "deploy");

@@ -4,6 +4,7 @@ const REQUEST_TIMEOUT_MS = 10_000;
 const FILTER_DELAY_MS = 150;
 // A filter that takes longer than this gets a note.
 const FILTER_PATIENCE_MS = 1000;
+const MAX_CLICK_MOVE_PX = 3;
 const BAR_LEVELS = 6;
 // Longer lists are folded, so that every section stays within reach.
 const UNFOLDED_JOBS = 6;
@@ -34,6 +35,7 @@ const expanded = new Set();
 let latest = null; // The last response.
 let shown = null; // The last scan, with its filter and the time at which it was read.
 let failure = null; // Why the last request got no data: the title and the reason of the banner.
+let pressed = { x: 0, y: 0 }; // Where the mouse button last went down.
 let filterChanged = 0;
 let request = null;
 let timer = null;
@@ -438,7 +440,8 @@ const NO_ANSWER = "leasehold serve does not answer";
 /** The title and the reason for a response without data. */
 async function describeRefusal(response) {
   if (response.status === 401) return ["The token is no longer accepted", "Reload the page to enter the current one."];
-  // The server has no error of its own in this range for the page, so it comes from a proxy that cannot reach it.
+  if (response.headers.has("x-token-file")) return ["leasehold serve has no token", "Write a valid token to its --token-file."];
+  // The server has no other error in this range for the page, so it comes from a proxy that cannot reach it.
   const title = response.status >= 500 ? NO_ANSWER : "The page's request is refused";
   const status = `HTTP ${response.status} ${response.statusText}`.trim();
   // The server explains itself in plain text. A proxy's error page would only show as markup.
@@ -502,14 +505,28 @@ document.addEventListener("keydown", (event) => {
   filter.select();
 });
 
+document.addEventListener("mousedown", (event) => {
+  pressed = { x: event.clientX, y: event.clientY };
+});
+
 // Enter and Space on a summary also arrive as clicks.
 document.addEventListener("click", (event) => {
-  const key = event.target.closest("summary")?.parentElement.dataset.key;
+  const summary = event.target.closest("summary");
+  const key = summary?.parentElement.dataset.key;
   if (key === undefined) return;
   event.preventDefault();
+  // So does the end of a drag that selects text. The selection alone does not show that, because it can outlast a click.
+  const isKey = event.detail === 0;
+  const hasMoved = Math.hypot(event.clientX - pressed.x, event.clientY - pressed.y) > MAX_CLICK_MOVE_PX;
+  if (!isKey && hasMoved && summary.contains(selectedNode())) return;
   if (!expanded.delete(key)) expanded.add(key);
   drawScan();
 });
+
+// The banner sticks to the top, so a row that gets the focus must be scrolled to below it.
+new ResizeObserver(([{ target }]) => {
+  document.documentElement.style.scrollPaddingTop = target.hidden ? "" : `calc(${target.offsetHeight}px + 1rem)`;
+}).observe(byId("outage"));
 
 document.addEventListener("visibilitychange", () => document.hidden || refresh());
 filter.value = new URLSearchParams(location.search).get("filter") ?? "";
