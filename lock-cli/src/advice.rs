@@ -4,6 +4,8 @@ use std::fmt;
 
 use leasehold::locking::LockName;
 
+use crate::output::is_terminal_control;
+
 /// A message in parts, so that the live page can set off the commands. It could not find them by their backticks,
 /// because a name can contain those too.
 #[derive(Default)]
@@ -66,9 +68,23 @@ pub(crate) fn command_line(command: &str, name: &LockName, options: &str) -> Str
     format!("leasehold {command} {word}{options}")
 }
 
+/// Quotes a name for a shell.
 pub(crate) fn shell_word(text: &str) -> String {
     if text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:+".contains(c)) {
         return text.to_owned();
     }
-    format!("'{}'", text.replace('\'', r"'\''"))
+    let mut word = String::from("'");
+    for c in text.chars() {
+        if c == '\'' {
+            word += r"'\''";
+        } else if is_terminal_control(c) {
+            // All output escapes such a character, and the escaped text would be another name. Every shell has
+            // `printf`, but dash lacks `$'…'`.
+            let octal: Vec<_> = c.to_string().bytes().map(|byte| format!(r"\{byte:03o}")).collect();
+            word += &format!(r#"'"$(printf '{}')"'"#, octal.concat());
+        } else {
+            word.push(c);
+        }
+    }
+    word + "'"
 }

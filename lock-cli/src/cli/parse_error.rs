@@ -19,7 +19,10 @@ pub(super) fn describe(error: &clap::Error, cli: &clap::Command, words: &[OsStri
     let tips =
         rest.lines().map(str::trim).filter(|line| line.starts_with("tip: ") && !line.starts_with("tip: to pass "));
     let (path, command) = subcommand(cli, words);
-    let tips = hint(error, command).map_or_else(|| tips.collect(), |hint| vec![hint]);
+    let tips = match missing_feature(error, cli, command).or_else(|| hint(error, command)) {
+        Some(hint) => vec![hint],
+        None => tips.collect(),
+    };
     // `help` has no `--help` of its own.
     let path = path.trim_end_matches(" help");
     format!("{}; see {path} --help", [vec![summary], tips].concat().join("; "))
@@ -56,6 +59,19 @@ fn subcommand<'c>(cli: &'c clap::Command, words: &[OsString]) -> (String, &'c cl
     (path, command)
 }
 
+/// Names the feature of a subcommand that this build lacks.
+fn missing_feature(error: &clap::Error, cli: &clap::Command, command: &clap::Command) -> Option<&'static str> {
+    let word = error.get(ContextKind::InvalidSubcommand)?.to_string();
+    if cli.find_subcommand(&word).is_some() || !matches!(command.get_name(), "leasehold" | "help") {
+        return None;
+    }
+    match word.as_str() {
+        "serve" => Some("`leasehold serve` is not compiled in; install the command with `--features serve`"),
+        "torture" => Some("`leasehold torture` is not compiled in; install the command with `--features torture`"),
+        _ => None,
+    }
+}
+
 /// Advice for the habits of other tools, where clap's guess by spelling would mislead.
 fn hint(error: &clap::Error, command: &clap::Command) -> Option<&'static str> {
     let word = match error.kind() {
@@ -83,9 +99,6 @@ fn hint(error: &clap::Error, command: &clap::Command) -> Option<&'static str> {
         "unlock" | "free" if error.kind() == ErrorKind::InvalidSubcommand => {
             "after `acquire`, use `leasehold release NAME`; to end another process's lock, use `leasehold break NAME`"
         }
-        "torture" if error.kind() == ErrorKind::InvalidSubcommand && command.get_name() == "leasehold" => {
-            "`leasehold torture` is not compiled in; install the command with `--features torture`"
-        }
         // An unknown word after these is not meant as a lock name.
         _ if matches!(command.get_name(), "help" | "fence") => return None,
         _ if error.kind() == ErrorKind::InvalidSubcommand && error.get(ContextKind::SuggestedSubcommand).is_none() => {
@@ -108,10 +121,12 @@ mod tests {
     }
 
     #[test]
-    fn build_without_torture_names_the_feature() {
+    fn subcommand_that_the_build_lacks_names_its_feature() {
         let cli = clap::Command::new("leasehold").subcommand(clap::Command::new("stores"));
-        let words = ["leasehold", "torture", "--serve", "redis"].map(OsString::from);
-        let line = describe(&cli.clone().try_get_matches_from(&words).unwrap_err(), &cli, &words);
-        assert!(line.contains("--features torture") && !line.contains("stores"), "{line}");
+        for (given, feature) in [("torture --serve redis", "torture"), ("serve", "serve"), ("help serve", "serve")] {
+            let words: Vec<_> = ["leasehold"].into_iter().chain(given.split(' ')).map(OsString::from).collect();
+            let line = describe(&cli.clone().try_get_matches_from(&words).unwrap_err(), &cli, &words);
+            assert!(line.contains(&format!("--features {feature}")) && !line.contains("stores"), "{line}");
+        }
     }
 }

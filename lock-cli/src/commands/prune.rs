@@ -1,8 +1,10 @@
-//! `leasehold prune`: deletes the rows of unused locks, and on request the records of idle jobs.
+//! `leasehold prune`: deletes the records of unused locks, and on request the records of idle jobs.
 
 use crate::cli::{Prune, StoreArgs};
 use crate::failure::Failure;
 use crate::{output, store};
+
+const SQL_SCHEMES: [&str; 5] = ["sqlite", "postgres", "postgresql", "mysql", "mariadb"];
 
 /// Prunes the store, and prints how much was deleted.
 pub(crate) async fn run(args: Prune, store_args: &StoreArgs) -> Result<(), Failure> {
@@ -10,9 +12,11 @@ pub(crate) async fn run(args: Prune, store_args: &StoreArgs) -> Result<(), Failu
     let url = store::chosen(&store_args)?.store_url()?;
     let rows = leasehold::registry().prune(&url, args.idle).await?;
     if let Some(rows) = rows {
-        output::print(&format!("{rows} rows removed"))?;
+        let is_sql = SQL_SCHEMES.contains(&url.clone().with_standard_scheme().scheme());
+        let noun = if is_sql { "rows" } else { "records" };
+        output::print(&format!("{rows} {noun} removed"))?;
     }
-    // Most stores have no rows to prune, so only this step finds out that they are down.
+    // Some stores have nothing to prune, so only this step finds out that they are down.
     let locks = super::locks(&store_args).await?;
     // A deleted record lets its run start again, so there is no default.
     let jobs = match args.jobs_idle {

@@ -54,5 +54,5 @@ fn prune_fails_if_consul_refuses_a_deletion() {
     let result = with_policy("read").exec(&["prune"]);
     assert_eq!((result.code, result.out.as_str()), (Some(78), ""), "{result:?}");
     assert!(!result.err.contains("nothing to prune"), "{result:?}");
-    assert_eq!(with_policy("write").exec(&["prune"]).out, "1 rows removed\n");
+    assert_eq!(with_policy("write").exec(&["prune"]).out, "1 records removed\n");
 }

@@ -204,7 +204,7 @@ impl Scenario<'_> {
         wait_until("the released names to be pruned", || {
             let output = self.far.output(&["prune", "--idle", "1s"]);
             assert!(output.status.success(), "{output:?}");
-            if let Some((count, _)) = String::from_utf8_lossy(&output.stdout).split_once(" rows removed") {
+            if let Some((count, _)) = String::from_utf8_lossy(&output.stdout).split_once(' ') {
                 removed += count.parse::<usize>().unwrap();
             }
             if removed >= expected { Ok(()) } else { Err(removed) }
