@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::ffi::OsString;
 
 use clap::ArgMatches;
-use leasehold::internal::parse_duration;
+use leasehold::internal::{format_duration, parse_duration};
 use leasehold::store::kit::redact;
 
 use crate::failure::Failure;
@@ -77,18 +77,17 @@ fn refuse_time_as_period(matches: &ArgMatches) -> Result<(), Failure> {
 fn refuse_split_duration(command: &clap::Command, matches: &ArgMatches, own: &[Cow<'_, str>]) -> Result<(), Failure> {
     for option in command.get_arguments().filter(|arg| takes_duration(arg)) {
         for first in values(matches, option) {
-            let spellings = spellings(option);
             for (at, pair) in own.windows(2).enumerate() {
-                let word = &pair[0];
-                let second = &pair[1];
-                let Some(prefix) = word.strip_suffix(first) else { continue };
+                let Some(prefix) = pair[0].strip_suffix(first) else { continue };
+                // The value is a separate word, or attached as in `--wait=1m` and `-w1m`.
                 let flag = if prefix.is_empty() && at > 0 { &own[at - 1] } else { prefix.trim_end_matches('=') };
-                let is_split = spellings.iter().any(|spelling| spelling == flag)
-                    && [first, second, &format!("{first} {second}")].iter().all(|text| parse_duration(text).is_ok());
-                if is_split {
+                let second = &pair[1];
+                if is_spelling(option, flag)
+                    && let Some(joined) = joined_duration(first, second)
+                {
                     return Err(Failure::usage(format!(
-                        "\"{second}\" may be part of the duration of {flag}; write {first}{second}, or if it is not, put \
-                         {flag} somewhere else"
+                        "\"{second}\" may be part of the duration of {flag}; write {joined}, or if it is not, put {flag} \
+                         somewhere else"
                     )));
                 }
             }
@@ -97,13 +96,31 @@ fn refuse_split_duration(command: &clap::Command, matches: &ArgMatches, own: &[C
     Ok(())
 }
 
+/// Spells the sum of two words as one, if both can be parts of a duration.
+fn joined_duration(first: &str, second: &str) -> Option<String> {
+    // `0` is the only duration without a unit, so it is never a part. As a name, it is often that of a shard.
+    if first == "0" || second == "0" {
+        return None;
+    }
+    let sum = parse_duration(first).ok()?.saturating_add(parse_duration(second).ok()?);
+    let joined = format!("{first}{second}");
+    if parse_duration(&joined) == Ok(sum) {
+        return Some(joined);
+    }
+    // The largest unit must come first, and only the last may have a fraction.
+    Some(format_duration(sum).replace(' ', ""))
+}
+
 /// A schedule can be a period too.
 fn takes_duration(arg: &clap::Arg) -> bool {
     let names = arg.get_value_names().unwrap_or_default();
     names.iter().any(|name| ["TIME", "PERIOD", "CRON"].contains(&name.as_str()))
 }
 
-fn spellings(option: &clap::Arg) -> Vec<String> {
-    let long = option.get_long_and_visible_aliases().unwrap_or_default().into_iter().map(|long| format!("--{long}"));
-    long.chain(option.get_short().map(|short| format!("-{short}"))).collect()
+fn is_spelling(option: &clap::Arg, flag: &str) -> bool {
+    if let Some(long) = flag.strip_prefix("--") {
+        return option.get_long_and_visible_aliases().unwrap_or_default().contains(&long);
+    }
+    // A short option can follow others, as in `-xw`.
+    flag.starts_with('-') && option.get_short().is_some_and(|short| flag.ends_with(short))
 }
