@@ -9,6 +9,7 @@ mod help;
 mod hold;
 mod likely_mistakes;
 mod moving;
+mod notes;
 mod once;
 mod operators;
 mod parse_error;
@@ -31,6 +32,7 @@ pub(crate) use self::generate::{Completions, Generate};
 pub(crate) use self::help::group_options;
 pub(crate) use self::hold::{Elect, HoldOptions, OnAbandoned, OnFailure, Run};
 pub(crate) use self::moving::Move;
+use self::notes::{COMPLETIONS_EXAMPLES, ELECT_NOTES, EXAMPLES, RUN_EXAMPLES, RUN_NOTES, RUN_SUMMARY};
 pub(crate) use self::once::{Clear, Jobs, Once};
 pub(crate) use self::operators::{Break, Doctor, Init, Leader, List, Prune, Realm, Status, Stores, Wait};
 #[cfg(feature = "serve")]
@@ -46,7 +48,7 @@ use crate::failure::Failure;
 /// Run commands under a distributed lock, and inspect or break locks.
 ///
 /// The store is the first of: --store, a profile in --config, LEASEHOLD_STORE, or a profile in
-/// LEASEHOLD_CONFIG. There is no default.
+/// LEASEHOLD_CONFIG. There is no default. An SQLite path in a variable or a profile must be absolute.
 #[derive(Debug, Parser)]
 #[command(name = "leasehold", version, arg_required_else_help = true, after_help = EXAMPLES)]
 pub(crate) struct Cli {
@@ -69,50 +71,118 @@ pub(crate) struct Cli {
 #[allow(clippy::large_enum_variant, reason = "there is only one value per process")]
 pub(crate) enum Command {
     /// Run a command while holding a lock, and stop it if the lease is lost
+    ///
+    /// It acquires NAME, runs the command while renewing the lease, and releases the lock when the command exits.
     #[command(after_help = RUN_SUMMARY, after_long_help = format!("{RUN_EXAMPLES}\n\n{RUN_NOTES}"))]
     Run(Run),
     /// Run a command each time this process is elected leader
+    ///
+    /// It waits to become the leader, and runs the command. When the command exits, it resigns and exits with the
+    /// command's code. If the lease is lost, it stops the command and campaigns again, unless it has received INT, TERM
+    /// or QUIT.
+    ///
+    /// It waits through outages, except at startup, where it exits with 69 after --wait or the profile's wait.
+    /// LEASEHOLD_TOKEN is the leader's epoch.
     #[command(after_help = ELECT_NOTES)]
     Elect(Elect),
     /// Show the leader of an election
+    ///
+    /// It prints the leader's value, or its host if it has none, and exits with 1 if there is no leader. A pipe or file
+    /// gets the value unchanged, followed by a newline. On a terminal, control characters are escaped.
     Leader(Leader),
     /// Show a lock's holders and waiters, and a job's last runs
+    ///
+    /// It shows the holders of the lock and of the semaphore with that name, and the waiters with their IDs. A name is
+    /// vacant if nobody holds it but it is still blocked by `break` or --hold-at-least. The exit code is 0 whatever the
+    /// state.
     Status(Status),
     /// List held locks and their waiters
+    ///
+    /// It prints one line per holder, sorted by name: name, share, holder, time held, time remaining and token. A
+    /// terminal also shows the number of waiters. In a pipe, the rows are separated by tabs and have no header.
     List(List),
     /// List scheduled jobs and check that they ran; declare, pause or retire one
+    ///
+    /// The list has one line per job: name, schedule, state, last outcome, last success and next run. A healthy job's
+    /// state is ok or paused. In a pipe, the rows are separated by tabs and have no header.
+    ///
+    /// A retired job's finished runs stay finished. All verbs but declare exit with 1 if there is nothing to change.
     Jobs(Jobs),
     /// Serve a read-only page of locks and jobs, with Prometheus metrics and JSON
+    ///
+    /// It runs until a signal ends it, with exit code 0. It waits for a store that is down.
     #[cfg(feature = "serve")]
+    #[command(after_long_help = notes::SERVE_PATHS)]
     Serve(Serve),
     /// Wait until a lock is free, without acquiring it
+    ///
+    /// It returns when the name is free, or exits with 75 after --wait. Once connected, it waits through outages.
     Wait(Wait),
     /// Acquire a lock for a fixed time and exit; release it later with `release`
+    ///
+    /// It prints the holder's ID. No process stays to renew the lease, so `status` shows the holder without a process
+    /// ID.
+    ///
+    /// It exits with 78 above the store's longest TTL, and in PostgreSQL's advisory mode.
     Acquire(Acquire),
     /// Extend a lock taken with `acquire`
+    ///
+    /// The lock keeps its token. This exits with 76 if it was lost, and with 78 on etcd, ZooKeeper and Consul, where
+    /// only a lease's own session can renew it.
     Extend(Extend),
     /// Release a lock taken with `acquire`
+    ///
+    /// It exits with 76 if the lock was lost.
     Release(Release),
     /// Evict the holder of a lock, or a waiter
+    ///
+    /// The evicted holder may keep working until its next renewal. Without --now, the name therefore stays blocked
+    /// until the lease would have expired. The exit code is 1 if nobody was evicted.
     Break(Break),
-    /// Delete a stored record: of a job's run, of a whole schedule, or of a holder that died
+    /// Delete a stored record: of a job's run, of a whole schedule, or of a holder that did not finish
+    ///
+    /// It exits with 1 if there is nothing to delete.
     Clear(Clear),
     /// Show the supported stores and their guarantees
+    ///
+    /// It prints the best-case guarantees and capabilities of each store in this build.
     Stores(Stores),
     /// Check a store's configuration and report its guarantees
+    ///
+    /// It prints the store's guarantees and findings, worst first. It checks that the store can keep the TTL, and takes
+    /// a test lock. It exits with 0 only if the store suits correctness and there is no warning or error.
     Doctor(Doctor),
     /// Test a store by pausing and killing lock holders, and write an HTML report
     #[cfg(feature = "torture")]
     Torture(Torture),
     /// Create or migrate the store's tables; safe to repeat
+    ///
+    /// It also creates an SQLite file or a NATS bucket, and waits 30s for a NATS that is starting.
     Init(Init),
     /// Copy what only the old store of a move has; exit with 0 if that store can be dropped
+    ///
+    /// It copies schedules, run records, abandonment marks and minimum holds to the new store. It also lists the
+    /// waiters in the other store, and the capabilities that the new one lacks. It is safe to repeat or interrupt.
+    ///
+    /// It exits with 0 if the other store can be dropped, 75 if not yet, and 78 if records would be lost or the old
+    /// store was never used. NAME.leasehold-gate in its output is a caller of acquire_many on the semaphore NAME; treat
+    /// it like any holder or waiter.
     Move(Move),
     /// Delete the records of locks and jobs that are no longer used
+    ///
+    /// It deletes the SQL rows, MongoDB documents, NATS keys or Kubernetes Leases of names that have been unused for
+    /// --idle, and prints their number. Tokens keep increasing. Regardless of --idle, it deletes ended minimum holds on
+    /// ZooKeeper, and the keys of dead waiters and unused semaphores on Consul.
+    ///
+    /// It fails if pruning either the locks or the jobs does, for example with 69 if the store is down. If it fails or
+    /// is interrupted, it keeps its deletions.
     Prune(Prune),
     /// Show the realm of the store's tokens, or start a new one after restoring a backup
     Realm(Realm),
     /// Protect a resource from stale lock holders with fencing tokens
+    ///
+    /// These commands work on a fence file, and need no store. Only `fence run` and `fence adopt --create` create the
+    /// file.
     #[command(subcommand)]
     Fence(FenceCommand),
     /// Print a shell's completion script
@@ -122,69 +192,6 @@ pub(crate) enum Command {
     #[command(hide = true)]
     Generate(Generate),
 }
-
-const EXAMPLES: &str = "\
-Examples:
-  export LEASEHOLD_STORE=sqlite:$HOME/leasehold.db
-  leasehold run nightly -- ./report.sh   run under the lock \"nightly\"
-  leasehold status nightly               show who holds it
-  leasehold run --help                   waiting, cron jobs and shared locks";
-
-const RUN_SUMMARY: &str = "\
-Example: leasehold run --wait 5m nightly -- ./report.sh
-`leasehold run --help` has all options, the variables and the exit codes.";
-
-const RUN_EXAMPLES: &str = "\
-Examples:
-  leasehold run --wait 5m nightly -- ./report.sh
-  leasehold run --try --store redis://10.0.0.1 nightly -- ./report.sh
-  leasehold run --schedule '0 3 * * *' --store redis://10.0.0.1 nightly -- /opt/report.sh";
-
-const COMPLETIONS_EXAMPLES: &str = "\
-Examples:
-  source <(leasehold completions bash)   complete in this shell
-  leasehold generate DIRECTORY           write the scripts and the man pages";
-
-/// The help text below the options of `run`.
-const RUN_NOTES: &str = "\
-The lock is released when the command succeeds. Unlike with flock(1), background
-jobs do not keep it, so a script must wait for them. After a failure they are
-stopped first, unless they run under setsid.
-
-TIME is a number with a unit, such as 500ms, 30s, 5m, 1h30m or 2d.
-
-Environment:
-  LEASEHOLD_STORE, LEASEHOLD_CONFIG and LEASEHOLD_PROFILE select the store.
-  The command gets LEASEHOLD_NAME, LEASEHOLD_HOLDER, LEASEHOLD_TOKEN,
-  LEASEHOLD_REALM and LEASEHOLD_HELD, and LEASEHOLD_SEQUENCER if --correctness
-  would accept the store. A job also gets LEASEHOLD_PERIOD,
-  LEASEHOLD_SCHEDULED_TIME and LEASEHOLD_ATTEMPT.
-
-Exit codes:
-  the command's exit code, or 128 + n if it was killed by signal n
-  65  --on-abandoned fail found that the previous holder died
-  69  the store is unreachable
-  75  the lock was not acquired in time, the waiter was evicted, or
-      --once-per found its period started
-  76  the lease was lost, and the command was stopped
-  78  the configuration is invalid, or the store lacks a required guarantee";
-
-const ELECT_NOTES: &str = "\
-TIME is a number with a unit, such as 500ms, 30s, 5m, 1h30m or 2d.
-
-If the lease is lost, the command is stopped and this process campaigns again.
-
-Environment:
-  LEASEHOLD_STORE, LEASEHOLD_CONFIG and LEASEHOLD_PROFILE select the store.
-  The command gets LEASEHOLD_NAME, LEASEHOLD_HOLDER, LEASEHOLD_TOKEN,
-  LEASEHOLD_REALM and LEASEHOLD_HELD, and LEASEHOLD_SEQUENCER if --correctness
-  would accept the store.
-
-Exit codes:
-  the command's exit code, or 128 + n if it was killed by signal n
-  69  the store is unreachable
-  75  this process was not elected within --wait, or was evicted from the queue
-  78  the configuration is invalid, or the store lacks a required guarantee";
 
 /// Parses the command line. Returns `Err` with the final result after a usage error, `--help` or `--version`.
 pub(crate) fn parse() -> Result<Cli, Result<ExitCode, Failure>> {
@@ -340,6 +347,9 @@ mod tests {
             ("run --wait 1m 30s true", "1m30s"),
             ("run --wait=1m 30s job -- true", "1m30s"),
             ("run -w1m 30s true", "1m30s"),
+            ("run -xw 1m 30s true", "1m30s"),
+            ("run --ttl 30s 1h true", "1h30s"),
+            ("run --wait 1.5m 30s true", "2m"),
             ("run job --ttl 1m 30s true", "1m30s"),
             ("run --once-per 1h 30m true", "1h30m"),
             ("acquire --ttl 1h 30m", "1h30m"),
@@ -351,7 +361,8 @@ mod tests {
         for line in [
             "run 30s --wait 1m true",
             "run --wait 1m -- 30s -- true",
-            "run --ttl 30s 1h true",
+            "run --ttl 1m 0 true",
+            "run --wait 0 1h true",
             "run --ttl 1m --info 1m 30s true",
             "run -w 5 30s true",
             "run --wait 1m job other --wait 1m 30s",

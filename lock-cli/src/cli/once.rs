@@ -26,17 +26,28 @@ pub(crate) struct Once {
     /// lock with --also.
     ///
     /// Exit with 0 if another host has this run, and with 75 if nobody could start it before the next one.
+    ///
+    /// Like --once-per and --once-for, it takes an exclusive lock, and combines with --wait, --try, --also and
+    /// --at-most. The profile's wait does not apply to it.
     #[arg(long, value_name = "CRON", value_parser = parse::<Schedule>, group = "once", help_heading = HEADING)]
     #[arg(conflicts_with_all = NOT_FOR_JOBS)]
     pub(crate) schedule: Option<Schedule>,
     /// Stay running and start each planned run, without cron
+    ///
+    /// A signal between runs ends leasehold with 128 + n. During a run, INT, TERM, QUIT or Ctrl-C ends it after that
+    /// run, with the command's exit code.
     #[arg(long, requires = "schedule", conflicts_with_all = ["once_per", "once_for"], help_heading = HEADING)]
     pub(crate) repeat: bool,
     /// With --repeat, begin with the latest planned run if no host has started it, and it is at most TIME late
+    ///
+    /// Without TIME there is no limit. A run is caught up only if the store knew the schedule at its planned time, so a
+    /// job's first deployment catches up nothing.
     #[arg(value_name = "TIME", value_parser = duration, require_equals = true)]
     #[arg(long, requires = "repeat", conflicts_with_all = ["once_per", "once_for"], help_heading = HEADING)]
     pub(crate) catch_up: Option<Option<Duration>>,
     /// How late a run may start before monitors count it as missed; stored with the schedule
+    ///
+    /// It stays stored until `jobs declare` or another value changes it. The default is the monitor's --grace.
     #[arg(long, value_name = "TIME", value_parser = duration, requires = "schedule", help_heading = HEADING)]
     #[arg(conflicts_with_all = ["once_per", "once_for"])]
     pub(crate) missed_after: Option<Duration>,
@@ -62,12 +73,16 @@ pub(crate) struct Once {
     #[arg(requires = "calendar", conflicts_with = "once_for")]
     pub(crate) time_zone: Option<String>,
     /// Try again if the run failed or its host died
+    ///
+    /// The profile's wait then applies only to connecting.
     #[arg(long, requires = "once", help_heading = HEADING)]
     retry: bool,
     /// Retry, with at most N attempts on all hosts together (default: 3 for --schedule, otherwise no limit)
     #[arg(long, value_name = "N", value_parser = attempts, requires = "once", help_heading = HEADING)]
     pub(crate) max_attempts: Option<NonZeroU32>,
     /// Retry, with this pause between attempts (default: up to 10s for --schedule, otherwise none)
+    ///
+    /// For --schedule, the default is 10s, or a tenth of the period if that is less.
     #[arg(long, value_name = "TIME", value_parser = duration, requires = "once", help_heading = HEADING)]
     pub(crate) retry_delay: Option<Duration>,
 }
@@ -117,6 +132,8 @@ pub(crate) struct Jobs {
     #[arg(long, visible_alias = "missed-after", value_name = "TIME", value_parser = duration)]
     pub(crate) grace: Option<Duration>,
     /// With declare or retire, the schedule, as in `run --schedule`
+    ///
+    /// If retire is given an earlier schedule, it only dismisses that one's failures and misses.
     #[arg(long, value_name = "CRON", value_parser = parse::<Schedule>, conflicts_with_all = ["check", "json", "pause_for"])]
     pub(crate) schedule: Option<Schedule>,
     /// With declare, make the hosts that still have this schedule skip their starts
@@ -145,12 +162,14 @@ pub(crate) struct Clear {
     #[arg(value_name = "NAME")]
     pub(crate) name: OsString,
     /// Delete the run of this period, as shown by `status`; it can run again, and until then counts as missed
+    ///
+    /// If several schedules have a period with this ID, the latest run is deleted.
     #[arg(value_name = "PERIOD", required_unless_present_any = ["schedule", "abandoned"])]
     pub(crate) period: Option<String>,
     /// Delete this schedule and all its runs; `jobs retire` keeps the runs
     #[arg(long, value_name = "CRON", value_parser = parse::<Schedule>, conflicts_with = "period")]
     pub(crate) schedule: Option<Schedule>,
-    /// Delete the mark of a holder that died, so that `run --on-abandoned fail` starts again
+    /// Delete the mark of a holder that did not finish, so that `run --on-abandoned fail` starts again
     #[arg(long, conflicts_with_all = ["period", "schedule"])]
     pub(crate) abandoned: bool,
 }

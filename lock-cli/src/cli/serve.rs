@@ -15,6 +15,10 @@ pub(crate) struct Serve {
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9185", value_parser = address)]
     pub(crate) listen: SocketAddr,
     /// Require the token in this file, as a bearer token or as the password of any user name
+    ///
+    /// A token has at least 16 ASCII characters, without spaces. The file is read for each request, so a new token
+    /// applies at once. While the file is missing or has no valid token, all requests but the probes get 503. A pipe is
+    /// read only once.
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
     /// Show lock names, holders and values to everyone who can reach the address
@@ -24,6 +28,9 @@ pub(crate) struct Serve {
     #[arg(long, value_name = "NAME", value_parser = host_name)]
     pub(crate) allow_host: Vec<String>,
     /// Pause between scans of the store
+    ///
+    /// A scan lists all locks, so raise the interval on a large store, or one that charges for requests. Scans pause
+    /// after 10 minutes without requests.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = interval)]
     pub(crate) interval: Duration,
     /// How long after its planned time a run may start before it counts as missed, unless its job sets that

@@ -23,6 +23,9 @@ pub(crate) struct StoreArgs {
     #[arg(long, global = true, help_heading = GLOBAL, value_name = "NAME", conflicts_with = "url")]
     pub(crate) profile: Option<String>,
     /// Also hold every lock in this store, while a fleet moves away from it (default: LEASEHOLD_MOVE_FROM)
+    ///
+    /// `init` and `realm` use only the new store. If the environment selects a store, the variable applies only to that
+    /// one.
     #[arg(long, global = true, help_heading = GLOBAL, value_name = "URL")]
     pub(crate) move_from: Option<String>,
     /// True if the command applies only to the new store during a move.
