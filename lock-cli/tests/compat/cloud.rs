@@ -15,7 +15,8 @@ mod kubernetes {
     use lock_testkit::Kubernetes;
     use serde_json::{Value, json};
 
-    use crate::compat::stored::{Store, store_tests};
+    use crate::compat::every_store::store_tests;
+    use crate::compat::stored::Store;
     use crate::compat::text::{GUID, replace};
 
     const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/locks/leases";
@@ -82,7 +83,8 @@ mod kubernetes {
 mod s3 {
     use lock_testkit::Minio;
 
-    use crate::compat::stored::{Store, store_tests};
+    use crate::compat::every_store::store_tests;
+    use crate::compat::stored::Store;
 
     fn call(server: &Minio, method: &str, path: &str, body: &str) -> String {
         let (status, reply) = server.request(method, &format!("/locks{path}"), body).unwrap();
@@ -137,8 +139,9 @@ mod azure {
 
     use lock_testkit::Azurite;
 
+    use crate::compat::every_store::store_tests;
     use crate::compat::program::stdout;
-    use crate::compat::stored::{Store, store_tests};
+    use crate::compat::stored::Store;
 
     /// Sends a request for the container `locks`. `target` is the path and query below it, up to the signature.
     fn call(server: &Azurite, target: &str, options: &[&str]) -> String {

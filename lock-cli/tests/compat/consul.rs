@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use lock_testkit::Consul;
 use serde_json::{Value, json};
 
-use crate::compat::stored::{Store, assert_taken, store_tests};
+use crate::compat::every_store::store_tests;
+use crate::compat::stored::{Store, assert_taken};
 use crate::compat::text::{pinned, replace};
 
 fn call(consul: &Consul, method: &str, path: &str, body: &str) -> String {

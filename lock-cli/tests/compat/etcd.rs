@@ -3,8 +3,9 @@
 use lock_testkit::Etcd;
 use serde_json::{Value, json};
 
+use crate::compat::every_store::store_tests;
 use crate::compat::program::{Program, stdout};
-use crate::compat::stored::{Store, assert_taken, store_tests};
+use crate::compat::stored::{Store, assert_taken};
 use crate::compat::text::{pinned, replace};
 
 fn etcdctl(etcd: &Etcd, args: &[&str]) -> String {

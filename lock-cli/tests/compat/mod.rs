@@ -14,6 +14,7 @@ mod cloud;
 mod command_lines;
 mod consul;
 mod etcd;
+mod every_store;
 mod fence;
 mod fence_moves;
 mod fleets;

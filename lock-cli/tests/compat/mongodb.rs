@@ -3,7 +3,8 @@
 use lock_testkit::MongoDb;
 use serde_json::{Value, json};
 
-use crate::compat::stored::{Store, store_tests};
+use crate::compat::every_store::store_tests;
+use crate::compat::stored::Store;
 
 /// Runs a command on the store's collection. It is written as text, because the verb must be its first field.
 fn call(server: &MongoDb, verb: &str, field: &str, value: &Value) -> Value {

@@ -4,9 +4,10 @@ use std::fmt::Write as _;
 
 use lock_testkit::MariaDb;
 
+use crate::compat::every_store::store_tests;
 use crate::compat::program::{Program, stdout};
 use crate::compat::side_by_side::exclude_each_other;
-use crate::compat::stored::{Store, assert_taken, load, store_tests};
+use crate::compat::stored::{Store, assert_taken, load};
 use crate::compat::text::fixture;
 
 pub(crate) struct MySql(pub(crate) MariaDb);

@@ -5,7 +5,8 @@ use jiff::Timestamp;
 use lock_testkit::Nats;
 use serde_json::{Value, json};
 
-use crate::compat::stored::{Store, store_tests};
+use crate::compat::every_store::store_tests;
+use crate::compat::stored::Store;
 
 fn call(server: &Nats, operation: &str, request: &Value) -> Value {
     let reply = server.request(&format!("$JS.API.STREAM.{operation}.KV_locks"), &request.to_string());

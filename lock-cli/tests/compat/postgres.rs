@@ -5,9 +5,10 @@ use std::process::Command;
 
 use lock_testkit::PostgresServer;
 
+use crate::compat::every_store::store_tests;
 use crate::compat::program::{Program, stdout};
 use crate::compat::side_by_side::exclude_each_other;
-use crate::compat::stored::{Store, assert_taken, load, store_tests};
+use crate::compat::stored::{Store, assert_taken, load};
 use crate::compat::text::fixture;
 
 struct Postgres {

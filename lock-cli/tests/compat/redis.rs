@@ -3,7 +3,8 @@
 use lock_testkit::RedisServer;
 use serde_json::json;
 
-use crate::compat::stored::{Store, assert_taken, store_tests};
+use crate::compat::every_store::store_tests;
+use crate::compat::stored::{Store, assert_taken};
 use crate::compat::text::{fixture, pinned};
 
 pub(crate) struct Redis(pub(crate) RedisServer);

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use crate::compat::every_store::store_tests;
 use crate::compat::redis::Redis;
-use crate::compat::stored::{Store, assert_taken, store_tests};
+use crate::compat::stored::{Store, assert_taken};
 use crate::compat::text::replace;
 
 struct Redlock([Redis; 3]);

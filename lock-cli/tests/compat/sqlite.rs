@@ -7,9 +7,10 @@ use std::path::PathBuf;
 use rusqlite::Connection;
 use rusqlite::types::Value;
 
+use crate::compat::every_store::store_tests;
 use crate::compat::program::Program;
 use crate::compat::releases::fixture_name;
-use crate::compat::stored::{Store, assert_taken, load, store_tests};
+use crate::compat::stored::{Store, assert_taken, load};
 use crate::compat::text::{fixture, fixture_path, pinned};
 
 struct Sqlite(tempfile::TempDir);

@@ -5,8 +5,9 @@ use serde_json::json;
 use tokio::runtime::Runtime;
 use zookeeper_client::{Acls, Client, CreateMode, Stat};
 
+use crate::compat::every_store::store_tests;
 use crate::compat::program::Program;
-use crate::compat::stored::{Store, assert_taken, store_tests};
+use crate::compat::stored::{Store, assert_taken};
 use crate::compat::text::pinned;
 
 struct Zk {
