@@ -1,5 +1,6 @@
 //! The conformance suite on Redis, in every topology and over the application's connection, and on Kvrocks.
 
+mod settings;
 mod shared;
 mod single;
 
@@ -8,16 +9,9 @@ use std::sync::Arc;
 
 use lock_testkit::{RedisCluster, RedisSentinels, RedisServer, RedisUser, Release, redlock_url};
 
+use self::settings::synced_for_user;
 use self::shared::Shared;
 use self::single::Single;
-
-/// The settings of a server that syncs every write.
-const SYNCED: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
-
-/// The settings of a synced server whose user has the documented privileges plus `privileges`.
-fn synced_for_user(privileges: &[&'static str]) -> Vec<&'static str> {
-    RedisUser::settings(&[privileges, SYNCED].concat())
-}
 
 fn main() -> ExitCode {
     let members: Vec<_> = (0..5).map(|_| RedisServer::start(&synced_for_user(&[]))).collect();

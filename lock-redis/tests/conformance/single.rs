@@ -8,7 +8,7 @@ use lock_core::{Fault, Faults, LockStore};
 use lock_redis::{RedisConfig, RedisStore};
 use lock_testkit::{RedisServer, RedisUser};
 
-use crate::synced_for_user;
+use crate::settings::synced_for_user;
 
 pub(crate) struct Single;
 
