@@ -24,6 +24,7 @@ examples! {
     accounts: "../examples/accounts.rs",
     axum_service: "../examples/axum_service/main.rs",
     billing: "../examples/billing/main.rs",
+    cache: "../examples/cache/main.rs",
     compare_stores: "../examples/compare_stores.rs",
     cron: "../examples/cron.rs",
     custom_backend: "../examples/custom_backend.rs",
@@ -40,7 +41,9 @@ examples! {
     quickstart: "../examples/quickstart.rs",
     read_write: "../examples/read_write.rs",
     service: "../examples/service.rs",
+    shards: "../examples/shards/main.rs",
     threads: "../examples/threads.rs",
+    unlock_by_id: "../examples/unlock_by_id.rs",
     worker_pool: "../examples/worker_pool.rs",
     wrapping_store: "../examples/wrapping_store.rs",
 }

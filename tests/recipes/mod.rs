@@ -1,7 +1,8 @@
 //! Runs the code of the guides.
 //!
-//! Each module starts with the printed code, followed by its tests.
+//! Each module starts with the printed code, followed by its tests. The longest recipes are files of an example.
 
+mod cache;
 #[cfg(all(target_os = "linux", feature = "etcd", feature = "postgres", feature = "redis", feature = "zk"))]
 mod comparison;
 mod election;
@@ -12,6 +13,7 @@ mod profiles;
 mod readiness;
 mod scheduler;
 mod shard;
+mod shared_shards;
 #[cfg(all(feature = "postgres", feature = "sqlx-pool"))]
 mod transactions;
 
@@ -19,7 +21,6 @@ mod transactions;
 fn guide_prints_the_tested_code() {
     let recipes = include_str!("../../docs/guides/recipes.md");
     let elections = include_str!("../../docs/guides/leader-election.md");
-    let fencing = include_str!("../../docs/guides/fencing.md");
     let services = include_str!("../../docs/guides/services.md");
     let configuration = include_str!("../../docs/guides/configuration.md");
     let testing = include_str!("../../docs/guides/testing.md");
@@ -31,11 +32,14 @@ fn guide_prints_the_tested_code() {
         (elections, include_str!("readiness.rs")),
         (recipes, include_str!("scheduler.rs")),
         (recipes, include_str!("shard.rs")),
-        (fencing, include_str!("transactions.rs")),
     ];
     for (guide, module) in modules {
         let (_title, code) = module.split_once("\n\n").unwrap();
         let (recipe, _tests) = code.split_once("\n// End of the recipe.\n").unwrap();
         assert!(guide.contains(recipe), "the guide lacks:\n{recipe}");
+    }
+    for file in [include_str!("../../examples/cache/recipe.rs"), include_str!("../../examples/shards/recipe.rs")] {
+        let (_title, recipe) = file.split_once("\n\n").unwrap();
+        assert!(recipes.contains(&recipe.replace("pub(crate) ", "")), "the guide lacks:\n{recipe}");
     }
 }

@@ -19,8 +19,6 @@ async fn begin_fenced(pool: &PgPool, fence: &FenceCondition, guard: &FencedGuard
     Ok(transaction)
 }
 
-// End of the recipe.
-
 #[cfg(feature = "etcd")]
 async fn pay_invoice(etcd_url: &str, pool: &PgPool) -> Result<(), Box<dyn std::error::Error>> {
     let locks = leasehold::connect(etcd_url).for_correctness().await?;

@@ -1,8 +1,7 @@
-//! Runs `docs/guides/replacing-your-lock.md`: each row of its tables with the real client, a rollout, and its adapter.
+//! Runs `docs/guides/replacing-your-lock.md`: each row of its tables with the real client, and a rollout.
 
 #![allow(clippy::unwrap_used, reason = "tests panic on unexpected errors")]
 
-mod by_id;
 mod clients;
 mod crash;
 mod exclusion;
@@ -17,7 +16,6 @@ use libtest_mimic::{Arguments, Trial};
 
 fn main() -> ExitCode {
     let mut trials = vec![
-        Trial::test("late_unlock_by_id_spares_the_next_holder", || Ok(by_id::check()?)),
         Trial::test("redis_fleet_rolls_out_and_back_on_a_shared_key", || Ok(rollout::on_a_shared_key()?)),
         Trial::test("redis_fleet_rolls_out_and_back_with_both_locks", || Ok(rollout::with_both_locks()?)),
         Trial::test("both_locks_exclude_redis_py_after_a_crash", || Ok(crash::check()?)),
