@@ -4,6 +4,9 @@
 //! queue, so a call never misses a message because it arrived during that wait. If calls remain, or when the next one
 //! arrives, another task starts to wait.
 //!
+//! A batch that is rolled back is split in half, so that one invalid call fails alone. A batch skips locked rows, and
+//! those calls are repeated for a second. Only a call that is sent alone waits for a row.
+//!
 //! These tasks run on the background runtime. So a cancelled caller aborts nothing, and a caller that is not polled
 //! does not keep what may be the only connection.
 

@@ -9,7 +9,7 @@
 //! | statement | purpose |
 //! |---|---|
 //! | `set local …` | The settings, behind a pooler |
-//! | `select set_config(…)` | Decides whether the batch is *late* |
+//! | `select set_config(…)` | Decides whether the batch is *late*. A direct connection prepares this too. |
 //! | `prepare …` | Only once on a direct connection, which then keeps the plan |
 //! | `execute …` | The batch. Behind a pooler, this is its SQL. |
 //! | `begin; commit` | Ends the transaction |
@@ -26,7 +26,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use sha1::{Digest as _, Sha1};
@@ -35,6 +35,16 @@ use sqlx::postgres::PgRow;
 
 use crate::layout::batched::LATE_SETTING;
 use crate::layout::statement::{Statement, Value};
+
+/// Starts the first step, which is never late, so that every message makes progress.
+const FIRST_START: &str = "select false as is_late; ";
+
+/// Starts each further step, and decides whether it is late. `$1` is the window in milliseconds, and
+/// `statement_timestamp()` is the arrival of the whole message.
+static LATER_START: LazyLock<Arc<str>> = LazyLock::new(|| {
+    let is_late = "clock_timestamp() > statement_timestamp() + $1::bigint * interval '1 ms'";
+    format!("select set_config('{LATE_SETTING}', ({is_late})::text, true)::boolean as is_late").into()
+});
 
 /// One execution of a statement.
 pub(crate) struct Step<'a> {
@@ -61,25 +71,29 @@ pub(super) type Prepared = BTreeMap<Arc<str>, String>;
 pub(super) struct SharedMessage {
     pub(super) text: Arc<str>,
     /// For each step, the SQL that it prepares.
-    prepares: Vec<Option<Arc<str>>>,
+    prepares: Vec<Vec<Arc<str>>>,
 }
 
 impl SharedMessage {
     pub(super) fn direct(steps: &[Step<'_>], window: Duration, prepared: &Prepared) -> SharedMessage {
+        let name_of = |sql: &Arc<str>| prepared.get(sql).cloned().unwrap_or_else(|| prepared_name(sql));
         let mut text = String::new();
-        let mut prepares = Vec::new();
+        let mut prepares: Vec<Vec<Arc<str>>> = Vec::new();
         for step in steps {
-            let sql = &step.statement.sql;
-            let known_name = prepared.get(sql);
-            let name = known_name.cloned().unwrap_or_else(|| prepared_name(sql));
-            write_start(&mut text, prepares.is_empty(), window);
-            // Two statements can have the same SQL.
-            let is_new = known_name.is_none() && !prepares.iter().flatten().any(|earlier| earlier == sql);
-            if is_new {
-                let _ = write!(text, "prepare {name} as {sql}; ");
+            let mut needed = vec![&step.statement.sql];
+            if prepares.is_empty() {
+                text.push_str(FIRST_START);
+                needed.push(&LATER_START);
+            } else {
+                let _ = write!(text, "execute {}({}); ", name_of(&LATER_START), window.as_millis());
             }
-            prepares.push(is_new.then(|| sql.clone()));
-            let _ = write!(text, "execute {name}(");
+            // Two statements can have the same SQL.
+            needed.retain(|sql| !prepared.contains_key(*sql) && !prepares.iter().any(|earlier| earlier.contains(sql)));
+            for sql in &needed {
+                let _ = write!(text, "prepare {} as {sql}; ", name_of(sql));
+            }
+            prepares.push(needed.into_iter().cloned().collect());
+            let _ = write!(text, "execute {}(", name_of(&step.statement.sql));
             Value::write_list(&step.values, &mut text);
             text.push_str("); begin; commit; ");
         }
@@ -91,10 +105,14 @@ impl SharedMessage {
         let mut text = String::new();
         for (index, step) in steps.iter().enumerate() {
             let _ = write!(text, "{preamble}; ");
-            write_start(&mut text, index == 0, window);
+            if index == 0 {
+                text.push_str(FIRST_START);
+            } else {
+                let _ = write!(text, "{}; ", LATER_START.replace("$1", &window.as_millis().to_string()));
+            }
             let _ = write!(text, "{}; begin; commit; ", step.statement.inlined(&step.values));
         }
-        SharedMessage { text: text.into(), prepares: vec![None; steps.len()] }
+        SharedMessage { text: text.into(), prepares: vec![Vec::new(); steps.len()] }
     }
 
     /// Reads the `results` of the SQL statements that the server has completed, and notes what it has prepared.
@@ -107,12 +125,12 @@ impl SharedMessage {
         let mut progress = Progress { failure, ..Progress::default() };
         let steps = self.prepares.len();
         let mut results = results.into_iter();
-        for prepares in self.prepares {
+        'steps: for prepares in self.prepares {
             // The settings return no rows.
             let Some(start) = results.find_map(|mut rows| rows.pop()) else { break };
             let Ok(is_late) = start.try_get::<bool, _>("is_late") else { break };
-            if let Some(sql) = prepares {
-                let Some(_prepare) = results.next() else { break };
+            for sql in prepares {
+                let Some(_prepare) = results.next() else { break 'steps };
                 // A rollback does not undo this.
                 let name = prepared_name(&sql);
                 prepared.insert(sql, name);
@@ -130,17 +148,6 @@ impl SharedMessage {
         }
         progress
     }
-}
-
-/// Writes the statement that decides whether a step is late. The first never is, so every message makes progress.
-fn write_start(text: &mut String, is_first: bool, window: Duration) {
-    if is_first {
-        text.push_str("select false as is_late; ");
-        return;
-    }
-    // `statement_timestamp()` is the arrival of the whole message.
-    let is_late = format!("clock_timestamp() > statement_timestamp() + interval '{} ms'", window.as_millis());
-    let _ = write!(text, "select set_config('{LATE_SETTING}', ({is_late})::text, true)::boolean as is_late; ");
 }
 
 /// The name depends only on the SQL. So even if an undetected pooler swaps sessions, it never means another statement.

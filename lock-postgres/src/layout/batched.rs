@@ -14,7 +14,8 @@
 //! 1. Every row of its reply has the `entry` of its call.
 //! 2. It locks a row in a separate step before it changes it. A batch skips a locked row, which would delay the other
 //!    names and could deadlock. The column `locked` then has that call repeated.
-//! 3. An insert cannot skip a conflicting row, so all inserts are ordered by name, in the database's collation.
+//! 3. An insert cannot skip a conflicting row, so all inserts are ordered by name, in the database's collation. A
+//!    deadlock would show in the server's log as a lock timeout, because that ends it first.
 //! 4. It reaches a table through a subquery for one name, or joins it with `l.name = any (array[w.name])`. After a
 //!    vacuum that found the table empty, the planner expects one row there. With a plain `=`, it could then read the
 //!    whole index first, for a merge join. With the array, it can only look up each name.

@@ -3,7 +3,7 @@
 //! Each statement has a *line* of calls. A *batch* is the calls from the front of a line that one execution serves. A
 //! message has at most one batch of each line.
 //!
-//! The lines take turns. A message begins with the first line, and adds every other line that fits. A line that still
+//! A message is filled when a connection is free, and the lines take turns. A message begins with the first line, and adds every other line that fits. A line that still
 //! has calls then goes to the back, so a burst of permits delays a handover by one message, and not until it has ended.
 
 use std::collections::{HashMap, VecDeque};
@@ -22,7 +22,7 @@ const MAX_CALLS: usize = 384;
 /// The limit on the values of a message, which has to end within the response timeout, even at 2 Mbit/s.
 const MAX_BYTES: usize = 256 * 1024;
 
-/// Batches that share a message are sent as literals, which doubles their size.
+/// Batches that share a message are sent as literals, which can double their size.
 const MAX_SHARED_BYTES: usize = MAX_BYTES / 2;
 
 /// One call of a statement.
