@@ -181,5 +181,7 @@ else
     step "$command" inside "$command"
     tail -n 2 "$log"
   done < <(awk '/^## Try it/ { on = 1 } on && /^\$ / { print substr($0, 3) } on && /^```$/ { exit }' README.md)
+  step ./test.sh inside ./test.sh
+  tail -n 2 "$log"
 fi
 printf 'ok, in %s s\n' "$((SECONDS - started))"

@@ -10,12 +10,11 @@ const CHILD_VARIABLE: &str = "LEASEHOLD_TEST_README";
 #[tokio::main]
 async fn main() -> leasehold::Result<()> {
     let locks = leasehold::connect("sqlite:locks.db").await?;
-    let guard = locks.lock("report").acquire().await?;
-    println!("I hold the lock");
-    guard.release().await
+    // Waits for the lock, renews it while the work runs, and releases it.
+    locks.lock("report").run(async |_guard| println!("I hold the lock")).await
 }
 
-async fn swap() -> Result<(), Box<dyn std::error::Error>> {
+async fn report() -> Result<(), Box<dyn std::error::Error>> {
     let config: leasehold::Config = toml::from_str("locks.reports.url = 'sqlite:app.db'")?; // or 'redis://10.0.0.1'
     let locks = config.connect(&leasehold::registry(), "reports")?.await?;
     locks.lock("nightly").run(async |_guard| println!("cancelled if the lease is lost")).await?;
@@ -59,7 +58,7 @@ fn readme_code_runs() {
     if env::var_os(CHILD_VARIABLE).is_some() {
         main().unwrap();
         let runtime = tokio::runtime::Runtime::new().unwrap();
-        runtime.block_on(swap()).unwrap();
+        runtime.block_on(report()).unwrap();
         runtime.block_on(compare()).unwrap();
         return;
     }
