@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_core::{Error, Fact, Faults, PollInterval, Result, StoreUrl};
+use lock_core::{Error, Fact, Faults, PollInterval, Result, StoreUrl, StoreUrlExt as _};
 
 /// The properties of a [`Backend`](crate::Backend), and the store's timeouts.
 #[derive(Clone, Debug)]

@@ -3,7 +3,7 @@
 use std::borrow::Borrow;
 
 use lock_core::kit::{Cause, UNKNOWN_ANSWER, certificate_refusal};
-use lock_core::{Effect, Error, ErrorKind};
+use lock_core::{Effect, Error, ErrorExt as _, ErrorKind};
 
 /// The failure of one attempt at one member, or of a whole call.
 #[derive(Clone, Debug)]

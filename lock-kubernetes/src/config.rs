@@ -6,7 +6,7 @@ use std::{env, fs};
 
 use lock_cas::CasConfig;
 use lock_core::kit::{CredentialHelper, TIMEOUT_RANGE, check_duration};
-use lock_core::{Error, Result, StoreUrl};
+use lock_core::{Error, Result, StoreUrl, StoreUrlExt as _};
 
 const KEYS: [&str; 8] =
     ["clock_skew", "context", "durable", "kubeconfig", "login_timeout", "prune_after", "response_timeout", "server"];

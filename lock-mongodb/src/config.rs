@@ -6,7 +6,7 @@ use std::{io, path};
 
 use lock_cas::CasConfig;
 use lock_core::kit::{TIMEOUT_RANGE, example_url, host_and_port};
-use lock_core::{Error, Result, StoreUrl};
+use lock_core::{Error, Result, StoreUrl, StoreUrlExt as _};
 
 const OWN_KEYS: &[&str] = &[
     "ca",

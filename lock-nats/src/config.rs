@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use lock_cas::CasConfig;
 use lock_core::kit::{TIMEOUT_RANGE, example_url, host_and_port};
-use lock_core::{Credentials, CredentialsProvider, Error, Result, StoreUrl, Tls};
+use lock_core::{Credentials, CredentialsProvider, Error, Result, StoreUrl, StoreUrlExt as _, Tls, TlsExt as _};
 
 const KEYS: [&str; 11] = [
     "ca",

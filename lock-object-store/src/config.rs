@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use lock_core::kit::{CredentialHelper, TIMEOUT_RANGE, check_duration};
-use lock_core::{CredentialsProvider, Error, Result, StoreUrl};
+use lock_core::{CredentialsProvider, Error, Result, StoreUrl, StoreUrlExt as _};
 
 const KEYS: [&str; 9] = [
     "ca",

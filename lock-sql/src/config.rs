@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use lock_core::kit::{TIMEOUT_RANGE, check_duration};
-use lock_core::{Error, Result, StoreUrl};
+use lock_core::{Error, Result, StoreUrl, StoreUrlExt as _};
 
 const TIMEOUTS: [&str; 3] = ["connect_timeout", "response_timeout", "poll_interval"];
 

@@ -15,7 +15,7 @@
 use std::fmt;
 
 use lock_core::kit::{certificate_refusal, opening_error};
-use lock_core::{Effect, Error, ErrorKind, Sequencer};
+use lock_core::{Effect, Error, ErrorExt as _, ErrorKind, Sequencer};
 
 /// The client's or the server's message, in one line. No statement contains a secret. The server's details are left
 /// out, because they can quote values.

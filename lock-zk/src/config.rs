@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use lock_core::kit::{host_and_port, refuse_tls_keys};
-use lock_core::{Credentials, CredentialsProvider, Error, Result, StoreUrl, Tls};
+use lock_core::{Credentials, CredentialsProvider, Error, Result, StoreUrl, StoreUrlExt as _, Tls, TlsExt as _};
 
 use crate::layout::keys::Layout;
 

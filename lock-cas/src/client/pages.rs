@@ -1,6 +1,6 @@
 //! Joins the pages of a listing.
 
-use lock_core::{Error, Result};
+use lock_core::{Error, ErrorExt as _, Result};
 
 use crate::backend::{ListedRecords, Page};
 

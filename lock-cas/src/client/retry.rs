@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use lock_core::kit::{Retry, is_denial, locked, with_unknown_effect};
-use lock_core::{Effect, Error, ErrorKind, Result};
+use lock_core::{Effect, Error, ErrorExt as _, ErrorKind, Result};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join};
 use lock_core::kit::{Cause, host_and_port, is_interruption};
-use lock_core::{Error, ErrorKind, Fact, Fault, Faults, Guarantees, LeaseLimits, Offer, Offers, Result, WaitStyle};
+use lock_core::{
+    Error, ErrorExt as _, ErrorKind, Fact, Fault, Faults, Guarantees, LeaseLimits, Offer, Offers, Result, WaitStyle,
+};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;

@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use lock_core::kit::erased::join_all;
 use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Submission};
 use lock_core::runtime::PerRuntime;
-use lock_core::{Error, ErrorKind, Result};
+use lock_core::{Error, ErrorExt as _, ErrorKind, Result};
 
 use super::{CallKind, Client};
 use crate::error::is_rejection;

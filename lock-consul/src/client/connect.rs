@@ -18,7 +18,7 @@ use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use lock_core::kit::addresses::connect_tcp;
 use lock_core::kit::{Reloading, host_and_port};
-use lock_core::{Error, Result, Tls, TlsFiles};
+use lock_core::{Error, Result, Tls, TlsExt as _, TlsFiles};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;

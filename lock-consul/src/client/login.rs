@@ -5,7 +5,7 @@ use std::io;
 use hyper::Response;
 use hyper::body::Bytes;
 use hyper::header::HeaderValue;
-use lock_core::{Effect, Error, Result};
+use lock_core::{Effect, Error, ErrorExt as _, Result};
 
 use super::call::Call;
 use super::connect::{Connection, Connector, SendError};

@@ -24,7 +24,7 @@ use hyper::{Request, Response, StatusCode};
 use lock_core::kit::{
     ConcurrencyLimit, ConcurrencyPermit, LastAccepted, Reloading, ServerFailures, host_and_port, locked,
 };
-use lock_core::{Effect, Error, ErrorKind, Result, runtime};
+use lock_core::{Effect, Error, ErrorExt as _, ErrorKind, Result, runtime};
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::batch::Batches;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use hyper::StatusCode;
 use lock_core::kit::Cause;
-use lock_core::{Error, ErrorKind, Result};
+use lock_core::{Error, ErrorExt as _, ErrorKind, Result};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::json;

@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use hyper::body::Bytes;
 use hyper::{Response, StatusCode};
 use lock_core::kit::locked;
-use lock_core::{Error, Result, runtime};
+use lock_core::{Error, ErrorExt as _, Result, runtime};
 use tokio::sync::watch;
 use tokio::time::Instant;
 

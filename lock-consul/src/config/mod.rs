@@ -6,7 +6,7 @@ use std::fmt;
 use std::time::Duration;
 
 use lock_core::kit::{TIMEOUT_RANGE, host_and_port, refuse_tls_keys};
-use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
+use lock_core::{CredentialsProvider, Error, Result, StoreUrl, StoreUrlExt as _, Tls, TlsExt as _};
 
 /// Settings for the Consul store.
 ///

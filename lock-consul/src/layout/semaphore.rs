@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
-use lock_core::{Error, Result};
+use lock_core::{Error, ErrorExt as _, Result};
 use serde::{Deserialize, Serialize};
 
 use super::kv::{KvOp, Pair, SEMAPHORE_FLAGS};

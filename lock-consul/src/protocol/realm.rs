@@ -3,7 +3,7 @@
 //! Every transaction that may grant a lock checks the mark. So a handle grants nothing after the data was replaced,
 //! or after an operator started another realm.
 
-use lock_core::{Error, Realm, Result, random};
+use lock_core::{Error, ErrorExt as _, Realm, Result, random};
 
 use crate::client::{CallKind, Client};
 use crate::layout::kv::{KvOp, Pair};

@@ -1,6 +1,6 @@
 //! The run records of jobs: one key per name, without a session.
 
-use lock_core::{Claim, Error, LockName, Result, StoredRuns};
+use lock_core::{Claim, Error, ErrorExt as _, LockName, Result, StoredRuns};
 
 use super::Context;
 use super::claim::{Carrier, holding};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::types::{Effect, Error, HeldBy, LockName, Result};
+use crate::types::{Effect, Error, ErrorExt as _, HeldBy, LockName, Result};
 
 /// The number of names in one page, for a store that is listed page by page.
 const PAGE_SIZE: usize = 500;

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use super::MemoryStore;
 use super::state::Memory;
 use crate::contract::LockStore;
-use crate::open::{Driver, Registry, StoreKind, StoreUrl};
+use crate::open::{Driver, Registry, StoreKind, StoreUrl, StoreUrlExt as _};
 use crate::types::sync::locked;
 use crate::types::{Clock, Error, Result};
 

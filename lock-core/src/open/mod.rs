@@ -15,5 +15,5 @@ pub use self::credentials::{Credentials, CredentialsProvider};
 pub use self::driver_hints::DriverHints;
 pub use self::quorum_driver::QuorumDriver;
 pub use self::registry::{Driver, MissingDriver, Registry, StoreKind};
-pub use self::tls::{PemFile, Tls, TlsFiles};
-pub use self::url::StoreUrl;
+pub use self::tls::{PemFile, Tls, TlsExt, TlsFiles};
+pub use self::url::{StoreUrl, StoreUrlExt};

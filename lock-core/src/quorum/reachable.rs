@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::record::Record;
 use crate::contract::{LockStore, RecordStore, StoredRecord};
-use crate::types::{Effect, Error, ErrorKind, Realm, Result};
+use crate::types::{Effect, Error, ErrorExt as _, ErrorKind, Realm, Result};
 
 /// Timeout of a membership call. It exceeds that of a lock call, since no lease depends on it.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);

@@ -12,6 +12,8 @@ use std::time::Duration;
 
 use etcd_client::{Client as Etcd, ConnectOptions};
 use futures_util::future::BoxFuture;
+#[cfg(any(feature = "tls-ring", feature = "tls-aws-lc-rs"))]
+use lock_core::TlsExt as _;
 use lock_core::kit::{FirstConnection, LastAccepted, Reloading, SharedConnection, SingleFlight};
 use lock_core::{CredentialsProvider, Error, ErrorKind, Result, Tls};
 use tokio::time::timeout;

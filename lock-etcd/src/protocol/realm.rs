@@ -1,7 +1,7 @@
 //! The realm's mark in etcd.
 
 use etcd_client::{Compare, TxnOp, TxnOpResponse};
-use lock_core::{Effect, Error, Realm, Result, random};
+use lock_core::{Effect, Error, ErrorExt as _, Realm, Result, random};
 
 use crate::client::Client;
 use crate::client::connect::CallKind;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use etcd_client::{Compare, GetOptions, TxnOp, TxnOpResponse};
 use futures_util::future::BoxFuture;
 use lock_core::kit::listing_step;
-use lock_core::{Claim, Error, LockName, Result, Space, StoredRuns};
+use lock_core::{Claim, Error, ErrorExt as _, LockName, Result, Space, StoredRuns};
 
 use super::Context;
 use super::claim::ClaimState;

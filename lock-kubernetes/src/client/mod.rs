@@ -18,7 +18,7 @@ use std::time::SystemTime;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::BodyExt as _;
 use lock_cas::with_retry_after;
-use lock_core::{Effect, Error, ErrorKind, Result};
+use lock_core::{Effect, Error, ErrorExt as _, ErrorKind, Result};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 

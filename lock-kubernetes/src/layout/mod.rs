@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use jiff::Timestamp;
 use lock_cas::{MAX_TOKENS_PER_WRITE, Occupancy, Rival, Stored, Update};
-use lock_core::{Error, Result};
+use lock_core::{Error, ErrorExt as _, Result};
 
 pub(crate) use self::lease::Lease;
 use self::lease::{LeaseSpec, Time};

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use lock_core::kit::{BatchExecutor, Batcher, PendingOp, Priority, TimeoutHint};
-use lock_core::{Effect, Error, ErrorKind, Result, StoreUrl};
+use lock_core::{Effect, Error, ErrorExt as _, ErrorKind, Result, StoreUrl};
 use mongodb::Database;
 use mongodb::bson::{Document, doc};
 use mongodb::error::ErrorKind as DriverErrorKind;

@@ -1,6 +1,6 @@
 //! Reads the parts that several replies share.
 
-use lock_core::{Error, Result};
+use lock_core::{Error, ErrorExt as _, Result};
 use mongodb::bson::{Bson, Document};
 
 /// The documents in the first batch of a cursor.

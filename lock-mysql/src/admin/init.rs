@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use lock_core::kit::Connector as _;
 use lock_core::kit::{Cause, opening_error};
-use lock_core::{Effect, Error, ErrorKind, Realm, Result};
+use lock_core::{Effect, Error, ErrorExt as _, ErrorKind, Realm, Result};
 use lock_sql::{BoxFuture, init_error};
 use tokio::time::{sleep, timeout};
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use lock_core::{Effect, Error, Result};
+use lock_core::{Effect, Error, ErrorExt as _, Result};
 use lock_sql::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use lock_core::kit::erased::join_all;
 use lock_core::kit::{Cause, LastAccepted, Reloading, ServerFailures, host_and_port};
-use lock_core::{Credentials, Effect, Error, ErrorKind, Result, TlsFiles, random};
+use lock_core::{Credentials, Effect, Error, ErrorExt as _, ErrorKind, Result, TlsFiles, random};
 use lock_sql::{BoxFuture, TlsMode};
 use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
 use sqlx::pool::PoolConnection;

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use lock_core::kit::{FailOver, refuse_beside};
-use lock_core::{Credentials, CredentialsProvider, Error, Result, StoreUrl, Tls};
+use lock_core::{Credentials, CredentialsProvider, Error, Result, StoreUrl, StoreUrlExt as _, Tls, TlsExt as _};
 use lock_sql::TlsMode;
 
 use crate::config::other_clients::translate;

@@ -11,7 +11,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::{Claim, Effect, Error, ErrorKind, Holder, Result};
+use lock_core::{Claim, Effect, Error, ErrorExt as _, ErrorKind, Holder, Result};
 use lock_sql::{in_background, spawn};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use lock_core::{Effect, Error, Finding, Result};
+use lock_core::{Effect, Error, ErrorExt as _, Finding, Result};
 use tokio::time::timeout;
 
 use crate::client::{FREE_SPACE, Replica, ServerDetails, Stream, StreamInfo};

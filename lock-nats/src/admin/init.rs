@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use lock_core::kit::Retry;
-use lock_core::{Effect, Error, ErrorKind, Result};
+use lock_core::{Effect, Error, ErrorExt as _, ErrorKind, Result};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 

@@ -7,7 +7,9 @@ use std::time::Duration;
 use async_nats::rustls::ClientConfig;
 use async_nats::{ConnectError, ConnectErrorKind, ConnectOptions};
 use lock_core::kit::{LastAccepted, Reloading, certificate_refusal, read_text, suggest_certificate};
-use lock_core::{Credentials, CredentialsProvider, Effect, Error, ErrorKind, Result, TlsFiles};
+use lock_core::{
+    Credentials, CredentialsProvider, Effect, Error, ErrorExt as _, ErrorKind, Result, TlsExt as _, TlsFiles,
+};
 
 use super::connection::Connection;
 use crate::config::{Config, LoginMethod};

@@ -21,7 +21,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use jiff::Timestamp;
 use lock_core::kit::Cause;
-use lock_core::{Effect, Error, ErrorKind, Result};
+use lock_core::{Effect, Error, ErrorExt as _, ErrorKind, Result};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;

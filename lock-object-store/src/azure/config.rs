@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use lock_core::kit::{TIMEOUT_RANGE, check_duration};
-use lock_core::{CredentialsProvider, Error, Result, StoreUrl};
+use lock_core::{CredentialsProvider, Error, Result, StoreUrl, StoreUrlExt as _};
 
 use crate::config::{S3Config, prefix};
 

@@ -14,7 +14,7 @@ use std::time::SystemTime;
 
 use http::{Extensions, StatusCode};
 use lock_cas::with_retry_after;
-use lock_core::{Effect, Error, Result};
+use lock_core::{Effect, Error, ErrorExt as _, Result};
 use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedListStore};
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectStore, PutMode, PutOptions, UpdateVersion};

@@ -13,7 +13,7 @@ use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::client::legacy::{self, connect};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use lock_core::kit::locked;
-use lock_core::{Result, Tls, TlsFiles, async_trait};
+use lock_core::{Result, Tls, TlsExt as _, TlsFiles, async_trait};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpService,
 };

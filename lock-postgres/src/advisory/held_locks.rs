@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use lock_core::{Claim, Effect, Error, ErrorKind, Holder, Result, Share};
+use lock_core::{Claim, Effect, Error, ErrorExt as _, ErrorKind, Holder, Result, Share};
 use lock_sql::{BoxFuture, Description};
 use sqlx::postgres::PgRow;
 use tokio::time::{Instant, timeout_at};

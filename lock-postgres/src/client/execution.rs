@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use lock_core::kit::Connector as _;
-use lock_core::{Effect, Error, Result};
+use lock_core::{Effect, Error, ErrorExt as _, Result};
 use lock_sql::BoxFuture;
 use sqlx::postgres::PgRow;
 use tokio::time::{Instant, timeout_at};

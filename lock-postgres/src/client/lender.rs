@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lock_core::{Effect, Error, Result, random};
+use lock_core::{Effect, Error, ErrorExt as _, Result, random};
 use lock_sql::{BoxFuture, Lender, Lent};
 use sqlx::pool::PoolConnection;
 use sqlx::postgres::PgConnectOptions;

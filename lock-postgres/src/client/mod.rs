@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use lock_core::kit::{Connector as _, opening_error};
 use lock_core::runtime::background;
-use lock_core::{Effect, Error, Result};
+use lock_core::{Effect, Error, ErrorExt as _, Result};
 use lock_sql::{BoxFuture, Pools, Usage, check_pool_size, in_background, shared_pools, spawn_on};
 use sqlx::Row as _;
 use tokio::sync::oneshot;

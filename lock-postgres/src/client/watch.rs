@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use lock_core::kit::locked;
 use lock_core::runtime::background;
-use lock_core::{Effect, Error, Result};
+use lock_core::{Effect, Error, ErrorExt as _, Result};
 use lock_sql::{BoxFuture, spawn_on};
 use sqlx::postgres::{PgListener, PgPoolOptions};
 use tokio::sync::{Notify, watch};

@@ -10,7 +10,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use lock_core::kit::{FailOver, refuse_beside};
-use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
+use lock_core::{CredentialsProvider, Error, Result, StoreUrl, StoreUrlExt as _, Tls, TlsExt as _};
 use lock_sql::TlsMode;
 
 use crate::config::key_form::KeyForm;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use lock_core::kit::erased::TaskSet;
 use lock_core::kit::{FirstConnection, LastAccepted, ServerFailures};
-use lock_core::{Credentials, Effect, Error, ErrorKind, Result};
+use lock_core::{Credentials, Effect, Error, ErrorExt as _, ErrorKind, Result};
 use redis::io::tcp::{TcpSettings, socket2::TcpKeepalive};
 use redis::{
     AsyncConnectionConfig, Client, Cmd, ConnectionAddr, FromRedisValue, IntoConnectionInfo, Pipeline, ProtocolVersion,

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use lock_core::kit::{Batcher, SharedConnection};
-use lock_core::{Effect, Error, Result, Retention};
+use lock_core::{Effect, Error, ErrorExt as _, Result, Retention};
 use redis::aio::{AsyncStream, MultiplexedConnection};
 use redis::{AsyncConnectionConfig, Cmd, FromRedisValue, Pipeline, RedisConnectionInfo, RedisResult, Value};
 use tokio::task::JoinSet;

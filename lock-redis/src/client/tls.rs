@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use futures_util::future::select_ok;
 use lock_core::kit::Reloading;
-use lock_core::{Result, Tls, TlsFiles};
+use lock_core::{Result, Tls, TlsExt as _, TlsFiles};
 use redis::io::tcp::socket2::{SockRef, TcpKeepalive};
 use redis::{ErrorKind, RedisResult};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;

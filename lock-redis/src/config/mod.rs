@@ -7,7 +7,7 @@ use std::fmt;
 use std::time::Duration;
 
 use lock_core::kit::{FailOver, TIMEOUT_RANGE, check_duration};
-use lock_core::{CredentialsProvider, Error, Result, StoreUrl, Tls};
+use lock_core::{CredentialsProvider, Error, Result, StoreUrl, StoreUrlExt as _, Tls, TlsExt as _};
 
 pub use self::topology::Topology;
 pub(crate) use self::topology::suggested_url;

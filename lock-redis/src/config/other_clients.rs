@@ -5,7 +5,7 @@ use std::time::Duration;
 use lock_core::kit::{
     Meaning::Custom, Meaning::Ignored, Meaning::Refused, Meaning::Same, ParameterTable, TIMEOUT_RANGE,
 };
-use lock_core::{Error, Result, StoreUrl};
+use lock_core::{Error, Result, StoreUrl, StoreUrlExt as _};
 
 /// How a parameter's value is translated.
 #[derive(Clone, Copy)]

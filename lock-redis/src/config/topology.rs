@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use lock_core::{Error, Result, StoreUrl};
+use lock_core::{Error, Result, StoreUrl, StoreUrlExt as _};
 
 /// The arrangement of the servers, and their addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! The operations of a quorum member: raising a token, and storing the quorum's record.
 
-use lock_core::{Claim, Error, ErrorKind, RaiseOutcome, Result, StoredRecord, random};
+use lock_core::{Claim, Error, ErrorExt as _, ErrorKind, RaiseOutcome, Result, StoredRecord, random};
 
 use super::realm::{self, run_with_realm};
 use super::tokens::{Counter, is_realm_id, realm_from_id};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use lock_core::{
-    ClockKind, DEFAULT_CALL_TIMEOUT, Effect, Error, Expiry, Fault, Faults, Finding, Guarantees, Offers, Realm, Result,
-    Severity, WaitStyle,
+    ClockKind, DEFAULT_CALL_TIMEOUT, Effect, Error, ErrorExt as _, Expiry, Fault, Faults, Finding, Guarantees, Offers,
+    Realm, Result, Severity, WaitStyle,
 };
 
 /// The guarantees on a server that syncs every commit, and that no lagging server can replace.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::client::borrowed::pool_closed;
 use crate::client::pools::{Loan, Pools};
 use lock_core::kit::Connector;
-use lock_core::{Effect, Error, Result};
+use lock_core::{Effect, Error, ErrorExt as _, Result};
 use sqlx::pool::PoolConnection;
 use tokio::time::timeout;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join, join4};
 use lock_core::kit::ask_plainly;
 use lock_core::kit::erased::join_all;
-use lock_core::{Effect, Error, Evidence, Fact, Finding, Realm, Result, Severity};
+use lock_core::{Effect, Error, ErrorExt as _, Evidence, Fact, Finding, Realm, Result, Severity};
 use zookeeper_client::Acls;
 
 use super::guarantees::{Ensemble, read_voters};

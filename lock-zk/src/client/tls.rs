@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use lock_core::kit::erased::join_all;
 use lock_core::kit::{Reloading, certificate_refusal};
-use lock_core::{Error, ErrorKind, Result, Tls, TlsFiles, runtime};
+use lock_core::{Error, ErrorKind, Result, Tls, TlsExt as _, TlsFiles, runtime};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use tokio::net::TcpStream;

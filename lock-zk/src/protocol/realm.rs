@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use lock_core::kit::erased::join_all;
 use lock_core::kit::locked;
-use lock_core::{Error, ErrorKind, Realm, Result, async_trait};
+use lock_core::{Error, ErrorExt as _, ErrorKind, Realm, Result, async_trait};
 use zookeeper_client::{Acls, Client as ZkClient, CreateMode, Error as ZkError};
 
 use crate::client::nodes::{MAX_CREATE_ATTEMPTS, cannot_create, make_prefix, read_synced};

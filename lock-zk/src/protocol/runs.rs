@@ -5,7 +5,7 @@
 //! and therefore fails if the text has changed.
 
 use lock_core::kit::erased::join_all;
-use lock_core::{Claim, Error, ErrorKind, LockName, Result, Space, StoredRuns, random};
+use lock_core::{Claim, Error, ErrorExt as _, ErrorKind, LockName, Result, Space, StoredRuns, random};
 use zookeeper_client::{Acls, Client as ZkClient, CreateMode, Error as ZkError, MultiWriteError};
 
 use super::Context;

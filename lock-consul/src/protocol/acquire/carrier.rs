@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use lock_core::{Attempt, Claim, Error, Lease, Result, Retention, Space};
+use lock_core::{Attempt, Claim, Error, ErrorExt as _, Lease, Result, Retention, Space};
 
 use crate::layout::kv::{KvOp, Pair};
 use crate::layout::record::encode_claim;

@@ -14,12 +14,12 @@ use crate::open::move_side::MoveSide;
 use crate::open::old_store::{describe_unused, is_unused, open_used};
 use crate::open::registry::Registry;
 use crate::open::timeout_hint::TimeoutHint;
-use crate::open::url::StoreUrl;
+use crate::open::url::{StoreUrl, StoreUrlExt as _};
 use crate::support::input::likely_mistake::warn_of_other_locks;
 use crate::support::retry::FirstConnection;
 use crate::support::runtime;
 use crate::types::cause::Cause;
-use crate::types::{Effect, Error, ErrorKind, Guarantees, Result};
+use crate::types::{Effect, Error, ErrorExt as _, ErrorKind, Guarantees, Result};
 
 /// What a [`Connect`](crate::Connect) has collected.
 #[derive(Clone)]

@@ -28,7 +28,9 @@ use crate::contract::{Attempt, Claim, Session, StoreCall};
 use crate::support::observe::{Meter, Outage, Verb, store_kind};
 use crate::support::runtime::{self, PerRuntime};
 use crate::types::sync::locked;
-use crate::types::{Clock, Effect, Error, ErrorKind, Holder, HolderInfo, LockName, LossReason, Moment, Result};
+use crate::types::{
+    Clock, Effect, Error, ErrorExt as _, ErrorKind, Holder, HolderInfo, LockName, LossReason, Moment, Result,
+};
 
 /// The timeout for closing the store.
 const STORE_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);

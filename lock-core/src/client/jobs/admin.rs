@@ -22,7 +22,7 @@ use crate::client::locks::{Guard, Locks};
 use crate::contract::Listing;
 use crate::support::observe::Verb;
 use crate::types::duration_text::saturating_millis;
-use crate::types::{Error, ErrorKind, Guarantees, LockName, Result};
+use crate::types::{Error, ErrorExt as _, ErrorKind, Guarantees, LockName, Result};
 
 /// Many stores scan all their keys for each page, so one page should have every job.
 const PAGE_SIZE: usize = 20_000;

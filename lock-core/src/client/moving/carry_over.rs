@@ -16,7 +16,7 @@ use crate::client::locks::{Guard, Lock, Locks};
 use crate::contract::listing::listing_step;
 use crate::support::erased;
 use crate::support::runtime;
-use crate::types::{Effect, Error, ErrorKind, HeldBy, LockName, Offer, Result, Space};
+use crate::types::{Effect, Error, ErrorExt as _, ErrorKind, HeldBy, LockName, Offer, Result, Space};
 
 const MAX_CONCURRENT_NAMES: usize = 16;
 /// The time for one name, in call timeouts.

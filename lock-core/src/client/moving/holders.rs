@@ -10,7 +10,7 @@ use super::pairs::{self, Pair};
 use super::sides::{Side, Sides, try_both};
 use crate::contract::listing::listing_step;
 use crate::contract::{BreakMode, Eviction, Listing, LockStore as _, can_contain_permits};
-use crate::types::{Effect, Error, HeldBy, LockName, Result, Space};
+use crate::types::{Effect, Error, ErrorExt as _, HeldBy, LockName, Result, Space};
 
 /// Names with their holders, as a store lists them.
 type HeldNames = Vec<(LockName, Vec<HeldBy>)>;

@@ -47,7 +47,9 @@ use crate::contract::{
     Publisher, ReleaseOutcome, RenewalBatch, RunStore, StoreHints, TokenRaiser, can_contain_permits,
 };
 use crate::types::sync::locked;
-use crate::types::{Clock, Effect, Error, ErrorKind, Guarantees, HeldBy, LockName, Realm, Result, Space, WaitStyle};
+use crate::types::{
+    Clock, Effect, Error, ErrorExt as _, ErrorKind, Guarantees, HeldBy, LockName, Realm, Result, Space, WaitStyle,
+};
 
 /// Two stores as one. Its holders exclude those that use only the old store, and those that use only the new one.
 ///

@@ -14,7 +14,7 @@ use super::sides::{Side, Sides, try_both};
 use crate::client::jobs::format::{self, Contents};
 use crate::client::jobs::merged::Merged;
 use crate::contract::{Claim, RunStore, StoredRuns};
-use crate::types::{Error, ErrorKind, LockName, Result};
+use crate::types::{Error, ErrorExt as _, ErrorKind, LockName, Result};
 
 /// How often a read tries to copy records that others keep changing.
 pub(super) const MAX_COPY_ATTEMPTS: usize = 5;

@@ -1,4 +1,4 @@
-//! [`Tls::load`]: checks certificate files and converts them to plain PEM, for every store.
+//! Checks certificate files and converts them to plain PEM, for every store.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,51 +9,30 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use rustls::{InconsistentKeys, RootCertStore};
 
-use super::{PemFile, Tls, TlsFiles};
+use super::{PemFile, Tls, TlsExt as _, TlsFiles};
 use crate::open::login::Reloading;
 use crate::support::input::text_file;
 use crate::types::Result;
 
 const CERTIFICATE: &str = "CERTIFICATE";
 
+pub(super) fn load_files(tls: &Tls) -> Result<TlsFiles> {
+    let mut files = tls.read()?;
+    if let Some(ca) = &mut files.ca {
+        let mut authorities = certificates(ca)?;
+        authorities.retain(|authority| RootCertStore::empty().add(authority.clone()).is_ok());
+        if authorities.is_empty() {
+            return Err(ca.refuse("the file contains no valid CA certificate; copy it from its source again"));
+        }
+        ca.set_certificates(&authorities);
+    }
+    if let Some((certificate, key)) = &mut files.identity {
+        load_identity(certificate, key)?;
+    }
+    Ok(files)
+}
+
 impl Tls {
-    /// Reads and checks the files, and converts each to plain PEM that any client accepts. For store
-    /// implementations.
-    ///
-    /// A file may be DER, or PEM in UTF-8 or UTF-16 with any line ends, indentation and surrounding text. One
-    /// file may hold both the certificate and its key. If the program has installed no `rustls` crypto
-    /// provider, this installs the one that is compiled in; with the feature `tls`, that is `ring`.
-    ///
-    /// # Errors
-    ///
-    /// As [`read`](Tls::read), and [`InvalidConfig`](crate::ErrorKind::InvalidConfig) for unusable contents.
-    /// The message names the file and the remedy.
-    pub fn load(&self) -> Result<TlsFiles> {
-        Tls::install_provider()?;
-        self.load_files()
-    }
-
-    /// Like [`load`](Tls::load), but installs no crypto provider.
-    ///
-    /// # Errors
-    ///
-    /// As [`load`](Tls::load).
-    pub fn load_files(&self) -> Result<TlsFiles> {
-        let mut files = self.read()?;
-        if let Some(ca) = &mut files.ca {
-            let mut authorities = certificates(ca)?;
-            authorities.retain(|authority| RootCertStore::empty().add(authority.clone()).is_ok());
-            if authorities.is_empty() {
-                return Err(ca.refuse("the file contains no valid CA certificate; copy it from its source again"));
-            }
-            ca.set_certificates(&authorities);
-        }
-        if let Some((certificate, key)) = &mut files.identity {
-            load_identity(certificate, key)?;
-        }
-        Ok(files)
-    }
-
     /// Returns `first`, which was built from these files, and builds it again whenever they change. For the stores of
     /// this workspace. Not a stable API.
     #[doc(hidden)]
@@ -70,7 +49,7 @@ impl Tls {
     ///
     /// # Errors
     ///
-    /// As [`load`](Tls::load).
+    /// As [`load`](crate::TlsExt::load).
     #[doc(hidden)]
     pub fn reloading_files(&self) -> Result<Reloading<Arc<TlsFiles>>> {
         let tls = self.clone();

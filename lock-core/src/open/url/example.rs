@@ -1,6 +1,6 @@
 //! [`example_url`]: a URL for an error message to suggest.
 
-use super::StoreUrl;
+use super::{StoreUrl, StoreUrlExt as _};
 
 const FILE_KEYS: [&str; 3] = ["ca", "certificate", "key"];
 

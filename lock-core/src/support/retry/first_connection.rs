@@ -94,7 +94,7 @@ mod tests {
     use tokio::time::{sleep, timeout};
 
     use super::*;
-    use crate::types::{Effect, Error};
+    use crate::types::{Effect, Error, ErrorExt as _};
 
     const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
     const NEVER: Duration = Duration::from_secs(3_600);

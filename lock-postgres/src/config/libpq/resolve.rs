@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use lock_core::{Error, Result, StoreUrl, Tls};
+use lock_core::{Error, Result, StoreUrl, Tls, TlsExt as _};
 use lock_sql::TlsMode;
 
 use super::files::{self, SOCKET_DIRECTORIES, Service, user_file};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures_util::future::{OptionFuture, join};
 use lock_core::kit::unix_seconds;
-use lock_core::{Attempt, Claim, Effect, Error, ErrorKind, Space};
+use lock_core::{Attempt, Claim, Effect, Error, ErrorExt as _, ErrorKind, Space};
 use zookeeper_client::{Client as ZkClient, Error as ZkError};
 
 use super::answer::{answer, contention};

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use lock_core::kit::unix_seconds;
-use lock_core::{Claim, Error, ErrorKind, Session};
+use lock_core::{Claim, Error, ErrorExt as _, ErrorKind, Session};
 use zookeeper_client::CreateMode;
 
 use crate::client::nodes::replace_node;

@@ -16,7 +16,7 @@ use crate::client::jobs::records::record::{self, RunOutcome, RunRecord};
 use crate::client::jobs::records::span::Span;
 use crate::client::jobs::schedules::history::History;
 use crate::client::jobs::schedules::term::Term;
-use crate::types::{Error, Result};
+use crate::types::{Error, ErrorExt as _, Result};
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 /// A walk lists about 64 planned times. It passes over others only at a change of the schedule or the clock, and a

@@ -20,7 +20,7 @@ use crate::client::jobs::records::retention;
 use crate::client::jobs::schedules::definition::Definition;
 use crate::client::jobs::schedules::history::History;
 use crate::client::jobs::starting::rules::Bar;
-use crate::types::{Error, Result};
+use crate::types::{Error, ErrorExt as _, Result};
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 

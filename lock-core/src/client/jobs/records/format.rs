@@ -13,7 +13,7 @@ use super::record::{RunOutcome, RunRecord};
 use super::retention::Retained;
 use crate::client::jobs::schedules::definition::{Definition, Definitions};
 use crate::contract::StoredRuns;
-use crate::types::{Error, FencingToken, HeldBy, Holder, HolderInfo, LockName, Result};
+use crate::types::{Error, ErrorExt as _, FencingToken, HeldBy, Holder, HolderInfo, LockName, Result};
 
 const FORMAT: u32 = 1;
 

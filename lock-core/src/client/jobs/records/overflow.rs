@@ -21,7 +21,7 @@ use super::log::RunLog;
 use super::merged;
 use super::overflow_name::{MAX_DEPTH, name_of};
 use crate::client::locks::Locks;
-use crate::types::{Error, ErrorKind, LockName, Result};
+use crate::types::{Error, ErrorExt as _, ErrorKind, LockName, Result};
 
 impl RunLog {
     fn overflow_record(&self, name: LockName) -> RunLog {
