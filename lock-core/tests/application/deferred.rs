@@ -95,7 +95,7 @@ async fn call(locks: &Locks, number: usize) -> Option<Result<()>> {
         8 => locks.election("a").observe().await.map(drop),
         9 => locks.election("a").leader().await.map(drop),
         10 => locks.inspect_in(Space::Permits, "a").await.map(drop),
-        11 => locks.list_in(Space::Permits, None, 1).await.map(drop),
+        11 => locks.list(None, 1).await.map(drop),
         12 => locks.waiters_in(Space::Permits, "a").await.map(drop),
         13 => locks.list_all().await.map(drop),
         14 => locks.diagnose().await.map(drop),

@@ -84,9 +84,8 @@ async fn gate_is_not_listed_and_its_loss_causes_no_deadlock() {
     let collect = async || connect(&store).semaphore("a", 3).run_many(3, async |_| ()).await.unwrap();
     let operate = async {
         sleep(SECOND).await;
-        let page = locks.list_in(Space::Permits, None, 2).await.unwrap();
+        let page = locks.list_all().await.unwrap().permits;
         assert_eq!(Vec::from_iter(page.iter().map(|(name, _)| name.as_str())), ["a", "b"]);
-        assert_eq!(locks.list_all().await.unwrap().permits.len(), 2);
         let collector = locks.inspect_in(Space::Permits, GATE).await.unwrap().remove(0);
         locks.break_lock(GATE, &collector, BreakMode::Now).await.unwrap().unwrap();
         sleep(60 * SECOND).await;

@@ -149,7 +149,7 @@ async fn share_costs_one_transaction_and_failed_try_writes_nothing() {
     assert_eq!(etcd.transactions() - before, 80, "transactions for 40 shares");
 
     permits.push(theirs.semaphore("job", 4).acquire().await.unwrap());
-    let held = |locks: Locks| async move { locks.list_in(Space::Permits, None, 9).await.unwrap()[0].1.len() };
+    let held = |locks: Locks| async move { locks.list_all().await.unwrap().permits[0].1.len() };
     assert_eq!(held(ours.clone()).await, 4);
     let before = etcd.committed_proposals();
     for _ in 0..20 {

@@ -196,20 +196,6 @@ impl<G: Guard> Locks<G> {
         wait_for(self.0.inspect_in(space, name))
     }
 
-    /// Like [`list`](Locks::list), in the given namespace. Prefer [`list_all`](Locks::list_all).
-    ///
-    /// # Errors
-    ///
-    /// As [`crate::Locks::inspect`].
-    pub fn list_in(
-        &self,
-        space: Space,
-        after: Option<&LockName>,
-        limit: usize,
-    ) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-        wait_for(self.0.list_in(space, after, limit))
-    }
-
     /// Returns the waiters in the store's queue for this name, in queue order.
     ///
     /// # Errors

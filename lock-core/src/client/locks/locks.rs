@@ -305,7 +305,13 @@ impl<G: Guard> Locks<G> {
     ///
     /// This method is read-only and cancel safe.
     pub async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-        self.list_in(Space::Locks, after, limit).await
+        let engine = self.engine();
+        engine.connected().await?;
+        let mut page = engine.scan(Verb::List, engine.store.list(Space::Locks, after, limit)).await?;
+        for (_, holders) in &mut page {
+            *holders = holders.drain(..).map(HeldBy::with_token_of_share).collect();
+        }
+        Ok(page)
     }
 
     /// Returns all held locks and semaphores with their holders, and the names that have run records, in one pass
@@ -375,42 +381,6 @@ impl<G: Guard> Locks<G> {
         }
         let holders = self.engine().bounded(Verb::Inspect, self.engine().store.inspect(&name, space)).await?;
         Ok(holders.into_iter().map(HeldBy::with_token_of_share).collect())
-    }
-
-    /// Like [`list`](Locks::list), in the given namespace. Prefer [`list_all`](Locks::list_all).
-    ///
-    /// # Errors
-    ///
-    /// As [`inspect`](Locks::inspect).
-    ///
-    /// # Cancel safety
-    ///
-    /// This method is read-only and cancel safe.
-    pub async fn list_in(
-        &self,
-        space: Space,
-        after: Option<&LockName>,
-        limit: usize,
-    ) -> Result<Vec<(LockName, Vec<HeldBy>)>> {
-        if !self.has(space).await? {
-            return Ok(Vec::new());
-        }
-        let engine = self.engine();
-        let mut held = Vec::new();
-        let mut after = after.cloned();
-        // A short page means the last one, so later names take the places of gates.
-        loop {
-            let missing = limit - held.len();
-            let page = engine.scan(Verb::List, engine.store.list(space, after.as_ref(), missing)).await?;
-            let is_last = page.len() < missing;
-            after = page.last().map(|(name, _)| name.clone());
-            held.extend(page.into_iter().filter(|(name, _)| space == Space::Locks || !is_gate(name)));
-            if is_last || held.len() >= limit {
-                break;
-            }
-        }
-        let of_share = |by: Vec<HeldBy>| by.into_iter().map(HeldBy::with_token_of_share).collect();
-        Ok(held.into_iter().map(|(name, by)| (name, of_share(by))).collect())
     }
 
     /// Returns the waiters in the store's queue for this name, in queue order, each marked as

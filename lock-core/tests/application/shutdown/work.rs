@@ -46,7 +46,7 @@ fn start_each_form(locks: &FencedLocks, time: Duration) -> Vec<JoinHandle<Result
 }
 
 async fn held(locks: &FencedLocks) -> usize {
-    let permits = locks.list_in(Space::Permits, None, 100).await.unwrap();
+    let permits = locks.list_all().await.unwrap().permits;
     locks.list(None, 100).await.unwrap().len() + permits.len()
 }
 
