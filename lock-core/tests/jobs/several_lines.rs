@@ -1,7 +1,7 @@
 //! Names for which version 0.2.0 has stored several active schedules, in paused time. Day 1 is a Monday.
 
-use lock_core::testing::TestStore;
 use lock_core::ErrorKind;
+use lock_core::testing::TestStore;
 
 use crate::jobs::edits::{cron, line, midnight, passes_check};
 use crate::jobs::helpers::{HOUR, add_line, job, schedule, start};
