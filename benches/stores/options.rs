@@ -3,8 +3,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::idle;
 use crate::store::{Part, STORES, Store};
-use crate::{features, idle};
+
+/// The stores of a run with `--features`.
+const FEATURE_STORES: &[&str] =
+    &["postgres", "redis", "etcd", "zk", "mysql", "consul", "mongodb", "nats", "kubernetes", "sqlite"];
 
 const BASELINE: &str = "LEASEHOLD_BENCH_BASELINE";
 const USAGE: &str = "give --store STORE,..., --only PART,..., --idle, --features, --peers, --alone, --trial, \
@@ -73,7 +77,7 @@ impl Options {
         let known_stores = match subject {
             Subject::Rates => STORES.iter().collect(),
             Subject::IdleCosts => idle::STORES.iter().collect(),
-            Subject::Features => STORES.iter().filter(|store| features::STORES.contains(&store.name)).collect(),
+            Subject::Features => STORES.iter().filter(|store| FEATURE_STORES.contains(&store.name)).collect(),
         };
         let stores = chosen(known_stores, &stores, |store| store.name)?;
         let parts = chosen(Part::ALL.to_vec(), &parts, |part| part.name())?;

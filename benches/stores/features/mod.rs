@@ -18,9 +18,6 @@ use crate::results::Results;
 use crate::store::{Client, LEASEHOLD};
 use crate::worker::Result;
 
-pub(crate) const STORES: &[&str] =
-    &["postgres", "redis", "etcd", "zk", "mysql", "consul", "mongodb", "nats", "kubernetes", "sqlite"];
-
 const FAR: Duration = Duration::from_millis(20);
 
 /// Where the figures of a store go.

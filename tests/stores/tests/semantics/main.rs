@@ -9,6 +9,7 @@
 mod holder;
 mod scenarios;
 mod table;
+mod verdict;
 
 use std::process::ExitCode;
 
@@ -17,33 +18,6 @@ use libtest_mimic::{Arguments, Failed, Trial};
 use crate::scenarios::{SCENARIOS, Scenario};
 use crate::table::Table;
 use store_tests::fixture::{FIXTURES, Fixture, Needs};
-
-/// The outcome of a scenario.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
-    /// No double hold.
-    Safe,
-    /// A double hold; the write of the earlier holder is refused by the fence.
-    Fenced,
-    /// A double hold; the write of the earlier holder is accepted.
-    Broken,
-    /// Refused, or reported lost.
-    Refused,
-    /// The unknown outcome is returned, and cleaned up.
-    Unknown,
-}
-
-impl Verdict {
-    fn letter(self) -> &'static str {
-        match self {
-            Verdict::Safe => "S",
-            Verdict::Fenced => "F",
-            Verdict::Broken => "**X**",
-            Verdict::Refused => "R",
-            Verdict::Unknown => "U",
-        }
-    }
-}
 
 /// The scenarios that run on every server outside the full tier: a paused, a killed and a cut-off
 /// holder, a lost reply, and a restart.
