@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use crate::command::sandbox::{Sandbox, UNTIL_GO, until};
+use crate::command::sandbox::{Running, Sandbox, UNTIL_GO, until};
 
 const REPORT: &str = "echo \"${LEASEHOLD_ABANDONED_BY-nobody}\"";
 
@@ -90,6 +90,23 @@ fn stop_signal_leaves_a_mark_unless_the_command_exits_with_zero() {
             assert_eq!(is_marked(&sandbox, "ledger"), code != 0, "{options:?} {trap}");
         }
     }
+}
+
+#[test]
+fn failure_of_a_service_after_a_reload_leaves_no_mark() {
+    let sandbox = Sandbox::new();
+    let script = format!("trap 'echo > reloaded' HUP; echo > started; {UNTIL_GO}; exit 3");
+    // A new session has no terminal, even if the tests have one.
+    let mut service = std::process::Command::new("env");
+    service.args(["--default-signal=HUP", "setsid", env!("CARGO_BIN_EXE_leasehold")]);
+    service.args(["run", "--on-abandoned", "fail", "ledger", "--", "sh", "-c", &script]);
+    let running = Running::spawn(service.current_dir(sandbox.path("")).env("LEASEHOLD_STORE", sandbox.store()));
+    sandbox.line("started");
+    running.signal(Signal::HUP);
+    sandbox.line("reloaded");
+    sandbox.go();
+    assert_eq!(running.end().code, Some(3));
+    assert!(!is_marked(&sandbox, "ledger"));
 }
 
 #[test]
