@@ -80,6 +80,6 @@ Probes:
   /leader/NAME?is=VALUE      200 if the leader has this value
   /leader/NAME?on=this-host  200 if the leader is on this host
 
-Probes need no token, and otherwise answer 503. So do /api and /leader if the
-store cannot be read. Each request for /leader reads the store, and all other
-paths answer from one scan.";
+Probes need no token. They answer 503 if their condition does not hold. So do
+/api and /leader if the store cannot be read. Each request for /leader reads the
+store, and all other paths answer from one scan.";
