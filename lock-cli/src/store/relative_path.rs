@@ -7,6 +7,7 @@
 use std::path::{self, Path};
 
 use leasehold::connecting::{Profile, StoreUrl};
+use leasehold::internal::without_secrets;
 
 use crate::failure::Failure;
 
@@ -22,7 +23,11 @@ pub(super) fn refuse(setting: &str, store: &Profile) -> Result<(), Failure> {
     if !is_relative(&url) {
         return Ok(());
     }
-    let example = made_absolute(&url).unwrap_or_else(|| "sqlite:/var/lib/app/locks.db".to_owned());
+    let example = match made_absolute(&url) {
+        // A `~` that was not expanded means the home directory, and not one below the current directory.
+        Some(absolute) if !url.path().starts_with('~') => without_secrets(&absolute, false),
+        _ => "sqlite:/var/lib/app/locks.db".to_owned(),
+    };
     Err(Failure::config(format!(
         "{setting} has the relative SQLite path {:?}, so each working directory would have its own locks; choose one \
          file, and give every caller that same absolute path, such as {example}",

@@ -40,6 +40,16 @@ fn relative_path_in_a_variable_or_a_profile_is_refused() {
 }
 
 #[test]
+fn suggested_path_has_no_tilde_and_no_secret() {
+    let sandbox = Sandbox::new();
+    let refusal = |url: &str| shell(&sandbox, &format!("LEASEHOLD_STORE='{url}' $LEASEHOLD list")).err;
+    let with_tilde = refusal("sqlite:~/a.db");
+    assert!(with_tilde.ends_with("such as sqlite:/var/lib/app/locks.db\n"), "{with_tilde}");
+    let with_secret = refusal("sqlite:a.db?password=hunter2");
+    assert!(with_secret.contains("every caller") && !with_secret.contains("hunter2"), "{with_secret}");
+}
+
+#[test]
 fn relative_path_that_is_not_used_is_accepted() {
     let sandbox = Sandbox::new();
     std::fs::write(sandbox.path("app.toml"), "[locks.app]\nurl = 'sqlite:a.db'").unwrap();
