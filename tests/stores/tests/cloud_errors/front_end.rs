@@ -13,6 +13,8 @@ pub(crate) struct Upstream {
     pub(crate) port: u16,
     /// Its CA, if it needs TLS.
     pub(crate) ca: Option<PathBuf>,
+    /// A bearer token that the front end adds, because a client sends none without TLS.
+    pub(crate) token: Option<String>,
 }
 
 pub(crate) struct FrontEnd {
@@ -55,9 +57,12 @@ impl FrontEnd {
 /// Serves one request.
 fn serve(mut client: TcpStream, upstream: &Upstream, plan: &Mutex<Plan>) -> io::Result<()> {
     let mut reader = BufReader::new(&client);
-    let head: Vec<_> = (&mut reader).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+    let mut head: Vec<_> = (&mut reader).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
     let Some(is_write) = head.first().map(|line| !line.starts_with("GET ")) else { return Ok(()) };
     let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap_or(0);
+    if let Some(token) = &upstream.token {
+        head.push(format!("authorization: Bearer {token}"));
+    }
     let mut request = (head.join("\r\n") + "\r\nconnection: close\r\n\r\n").into_bytes();
     reader.take(length).read_to_end(&mut request)?;
     if let Some(status) = next_failure(plan, is_write) {
