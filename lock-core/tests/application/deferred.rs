@@ -195,6 +195,21 @@ async fn late_refusal_reaches_callers_until_it_is_repaired() {
     assert_eq!(kind(locks.lock("a").acquire().await), None);
 }
 
+#[tokio::test(start_paused = true)]
+async fn slow_refusal_is_not_reported_as_a_timeout() {
+    for failure in [ErrorKind::Denied, ErrorKind::TooWeak] {
+        let server = Server::down();
+        let locks = server.connect().await.unwrap();
+        server.fail_with(Some(failure));
+        *server.0.login_time.lock().unwrap() = 2 * SECOND;
+        sleep(10 * TTL).await;
+        assert_eq!(kind(locks.lock("a").try_acquire().await), Some(failure));
+        server.start();
+        sleep(SECOND).await;
+        assert_eq!(kind(locks.lock("a").try_acquire().await), None, "after {failure:?}");
+    }
+}
+
 /// Makes the call with this number, which waits for the store. Returns `None` past the last.
 async fn waiting_call(locks: &Locks, number: usize) -> Option<Result<()>> {
     Some(match number {

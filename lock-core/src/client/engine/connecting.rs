@@ -9,15 +9,18 @@ use crate::support::retry::Retry;
 use crate::support::runtime;
 use crate::types::Result;
 
-/// How long a call waits for an attempt to connect. An attempt at a silent server takes over ten seconds, whereas a
-/// connected store's own timeouts usually end a call after about one.
+/// How long a call waits for an attempt to connect during an outage. An attempt at a silent server takes over ten
+/// seconds, whereas a connected store's own timeouts usually end a call after about one.
 const MAX_ATTEMPT_WAIT: Duration = Duration::from_secs(1);
 
 impl Engine {
     /// Returns at once if the store is connected. Otherwise it briefly awaits one attempt, which continues without it.
     pub(crate) async fn connected(&self) -> Result<()> {
         let Some(deferred) = self.store.unconnected() else { return Ok(()) };
-        let limit = self.call_timeout.min(MAX_ATTEMPT_WAIT);
+        // A server that has refused the last attempt answers. If it is slow, a short wait would report each further
+        // refusal as a timeout.
+        let is_outage = deferred.last_error().is_retryable();
+        let limit = if is_outage { self.call_timeout.min(MAX_ATTEMPT_WAIT) } else { self.call_timeout };
         // Boxed, so that it does not enlarge the future of every call.
         let attempt = Box::pin(async {
             // Measured like a request, so that the alerts on failing calls also see this outage.

@@ -168,7 +168,7 @@ impl Deferred {
         Error::refused(ErrorKind::TimedOut, text)
     }
 
-    fn last_error(&self) -> Error {
+    pub(super) fn last_error(&self) -> Error {
         locked(&self.last_failure).error.clone()
     }
 
