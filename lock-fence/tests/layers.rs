@@ -97,7 +97,7 @@ async fn uploads_succeed(server: &hyper::server::conn::http2::Builder<TokioExecu
     uploads.join_all().await.iter().all(|response| response.as_ref().is_ok_and(|response| response.status() == 200))
 }
 
-/// The limit that the guide states, and its remedy.
+/// The limit that the documentation of `FenceLayer` states, and its remedy.
 #[tokio::test(start_paused = true)]
 async fn http2_uploads_need_a_connection_window_for_all_streams() {
     let mut server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());

@@ -28,8 +28,8 @@ use crate::types::Guarantees;
 pub struct Finding {
     /// The severity.
     pub severity: Severity,
-    /// The name of the check, in kebab case. Codes are stable, so scripts can match on them. Each store's
-    /// page lists its codes.
+    /// The name of the check, in kebab case. Codes are stable, so scripts can match on them. The manual's
+    /// page *Doctor codes* lists them.
     pub code: &'static str,
     /// The server, file or member that was checked, or `None` if there is only one.
     pub subject: Option<String>,

@@ -394,7 +394,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn paused_clock_is_detected_while_the_system_clock_passes_it() {
         // Windows' clock has steps of 100 ns, so two readings can be equal. During the one step that equals the paused
-        // clock, no reading can tell the clocks apart. The manual lists that among its rare cases.
+        // clock, no reading can tell the clocks apart, as `is_clock_of_test` says.
         // There, this test excuses every call that spans the paused time, so only a finer clock tests that moment.
         let repeats_readings = (0..100_000).any(|_| std::time::Instant::now().elapsed().is_zero());
         for _ in 0..100 {

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use crate::fixture::{LONG_TIMEOUTS, administer, assert_refused, connect, connections_to, cycle, open, open_existing};
 
 const DEFAULT_TTL: Duration = secs(30);
-/// The store's page recommends this for a primary that fails without warning.
+/// For a primary that fails without warning. The store's page recommends more, to leave a margin.
 const FAILOVER_TTL: Duration = secs(60);
 const STEP_DOWN: &str = r#"{"replSetStepDown": 60}"#;
 

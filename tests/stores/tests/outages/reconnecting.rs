@@ -33,7 +33,7 @@ macro_rules! per_network_store {
     };
 }
 
-/// How long the proxies have no server. According to the manual, a command with the default TTL survives that.
+/// How long the proxies have no server. A command with the default TTL must survive that.
 fn failover_time(store: &str) -> Duration {
     match store {
         // These make one attempt to connect at a time, which lasts 3 s. After 13 s, less than 2 s remain to renew, so

@@ -56,7 +56,7 @@ async fn hold_despite(fault: fn(&Proxy), store: &str) {
         assert_eq!(bounded("a renewal", guard.validity().renewed()).await, Ok(()), "{}", guard.name());
     }
     if store == "consul" {
-        // As its page says, a release there needs a new connection, unless the agent itself refuses that.
+        // As `ConsulStore` documents, a release needs a new connection, unless the agent itself refuses that.
         site.proxies.iter().for_each(Proxy::accept_new);
     }
     let [released, dropped] = guards;

@@ -74,7 +74,7 @@ async fn run(mut stage: Stage) {
     tasks.join_all().await;
     let turns = *locked(&workers.turns);
     for (count, request) in turns.iter().zip(kinds.iter().cycle()) {
-        // Callers of several permits get fewer turns, as the manual states.
+        // Callers of several permits get fewer turns, as `Semaphore::acquire_many` documents.
         let gets_fewer = matches!(request.primitive, Primitive::Permits { .. }) && !are_overloaded;
         let least = if gets_fewer { 1 } else { MIN_TURNS };
         let problem = if are_overloaded { "a worker starved" } else { "turns were unfair" };
