@@ -123,7 +123,7 @@ pub(crate) enum Command {
     /// It prints the holder's ID. No process stays to renew the lease, so `status` shows the holder without a process
     /// ID.
     ///
-    /// It exits with 78 above the store's longest TTL, and in PostgreSQL's advisory mode.
+    /// It exits with 78 above the store's longest TTL, and in the advisory modes of PostgreSQL and MySQL.
     Acquire(Acquire),
     /// Extend a lock taken with `acquire`
     ///
