@@ -169,6 +169,6 @@ mod tests {
             lock.run(async |_| ()).await.unwrap();
             tokio::time::sleep(Duration::from_secs(2)).await;
         }
-        assert!(locked(&store.0.state).queues.len() < 100);
+        assert!(locked(&store.memory.state).queues.len() < 100);
     }
 }
