@@ -6,7 +6,7 @@
 #   scripts/fresh-machine.sh --install   only that test.sh installs what every tier needs, without Rust
 #   scripts/fresh-machine.sh --image     the steps of docs/deploy/Dockerfile, without Docker; FEATURES is its argument
 #
-# It needs root, and Debian's debootstrap, which it installs. Certificates, Rust, Python, Go and the JDK are
+# It needs root, and Debian's debootstrap, which it installs. Certificates, Rust, Python, Go, the JDK and Maven are
 # those of this machine. The root is below LEASEHOLD_FRESH_ROOT (default: target/fresh-root), and removed at the end
 # unless LEASEHOLD_KEEP_ROOT is set.
 set -euo pipefail
@@ -121,7 +121,8 @@ programs() {
   local program missing=()
   while read -r program; do
     chroot "$root" /bin/bash -c "command -v '$program'" >/dev/null || missing+=("$program")
-  done < <(git grep -hoE 'Command::new\("[a-zA-Z0-9_./-]+"\)' -- '*.rs' | sed 's/.*("\(.*\)")/\1/' | grep -vE '^(cargo|\.)' | sort -u)
+  done < <(git grep -hoE 'Command::new\("[a-zA-Z0-9_./-]+"\)' -- '*.rs' ':!lock-cli/src/cli' | sed 's/.*("\(.*\)")/\1/' |
+    grep -vE '^(cargo|rustc|/missing/|\.)' | sort -u)
   [ ${#missing[@]} -eq 0 ] || { echo "the tests start ${missing[*]}, which test.sh does not install"; return 1; }
 }
 
@@ -164,6 +165,7 @@ step "the Python of this machine" lend_python
 if [ "$what" = --install ]; then
   step "the Go of this machine" lend go "$(go env GOROOT)" go
   step "the JDK of this machine" lend jdk "$(dirname "$(realpath "$(type -P javac)")")/.." javac
+  step "the Maven of this machine" lend maven "$(dirname "$(realpath "$(type -P mvn)")")/.." mvn
   step "./test.sh --install --full" inside "./test.sh --install --full"
   step "every program that tests start is there" programs
 else
@@ -177,10 +179,11 @@ else
   step "a program of one's own, as the README has it" service
   tail -n 1 "$log"
   [ "$what" = all ] || exit 0
+  commands=$(block console | grep '^\$ ' | cut -c 3-) || fail "the README's first console block has no command"
   while read -r command; do
     step "$command" inside "$command"
     tail -n 2 "$log"
-  done < <(awk '/^## Try it/ { on = 1 } on && /^\$ / { print substr($0, 3) } on && /^```$/ { exit }' README.md)
+  done <<<"$commands"
   step ./test.sh inside ./test.sh
   tail -n 2 "$log"
 fi
