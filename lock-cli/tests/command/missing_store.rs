@@ -112,7 +112,7 @@ fn former_default_file_is_not_used_but_named_with_its_records() {
             exec(&mut shell(&sandbox, &sandbox.path(""), &line))
         };
         std::fs::create_dir_all(sandbox.path(state).join("leasehold")).unwrap();
-        assert_eq!(run(&format!("export LEASEHOLD_STORE=sqlite:{state}/leasehold/locks.db")).out, "ran\n");
+        assert_eq!(run(&format!("export LEASEHOLD_STORE=sqlite:$HOME/{state}/leasehold/locks.db")).out, "ran\n");
         let refusal = run("");
         let again = run(lines_to_copy(&refusal)[0]);
         assert_eq!((again.code, again.out.as_str()), (Some(75), ""), "{again:?}");
