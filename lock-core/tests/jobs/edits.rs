@@ -212,6 +212,23 @@ async fn period_takes_the_place_of_another_period() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn period_in_which_a_change_is_declared_runs_once() {
+    for (old, new, is_covered) in [("1w", "1d", false), ("1mo", "1w", false), ("1w", "1mo", true)] {
+        let store = TestStore::new();
+        let job_at = |period: &str, day: u32, hour: u32| {
+            let locks = store.clone().at_time(midnight(day) + hour * HOUR).locks();
+            locks.lock("job").once_per(period.parse().unwrap())
+        };
+        succeed(job_at(old, 1, 15)).await;
+        job_at(new, 10, 12).declare().await.unwrap();
+        if !is_covered {
+            succeed(job_at(new, 10, 15)).await;
+        }
+        skip(job_at(new, 10, 16)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn loop_catches_up_no_time_that_has_run_or_was_never_planned() {
     let store = TestStore::new();
     cron(&store, &[line(WEEKLY, 7..=7)]).await;

@@ -192,7 +192,8 @@ impl Rules {
                 let definition = contents.definitions.get(schedule.text());
                 let is_due = definition.is_some_and(|definition| definition.is_due(interval));
                 // The start that makes a change owns its time, even if it gives up only after its period.
-                if let Some(bar) = self.bar_by_replacement(&contents, definition, interval, is_due || is_new_edit) {
+                let owns_time = is_due || is_new_edit || self.is_edited_period(&contents.definitions);
+                if let Some(bar) = self.bar_by_replacement(&contents, definition, interval, owns_time) {
                     return Some(bar);
                 }
                 // A start on a schedule never runs a period that is over. It reports a miss instead.
@@ -225,6 +226,19 @@ impl Rules {
     pub(super) fn is_new_edit(&self, definitions: &Definitions) -> bool {
         let Some(declaration) = &self.declaration else { return false };
         !definitions.is_replaced(&declaration.schedule) && changes::predecessor(definitions, declaration).is_some()
+    }
+
+    /// True if this start is for a period that has taken the place of another, without replacing it.
+    ///
+    /// Such a period may start at any time. If `1mo` is declared on the 9th, this month is not due, but may still run.
+    fn is_edited_period(&self, definitions: &Definitions) -> bool {
+        let Some(declaration) = &self.declaration else { return false };
+        if declaration.has_planned_times {
+            return false;
+        }
+        let Some(definition) = definitions.get(declaration.schedule.text()) else { return false };
+        let Some(term) = definition.earlier_terms().last() else { return false };
+        definitions.get(&term.text).is_some_and(|old| old.standing == Standing::Retired)
     }
 
     /// Bars a time that may have run, and lost its record since.
