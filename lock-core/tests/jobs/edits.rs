@@ -201,6 +201,22 @@ async fn period_and_ids_leave_the_schedule_alone() {
     assert!(passes_check(&store, 15).await);
 }
 
+#[test]
+fn longer_period_warns_once_however_often_it_is_started() {
+    let log = logged(Level::WARN, async {
+        let store = TestStore::new();
+        let job_at = |period: &str, hour: u32| {
+            let locks = store.clone().at_time(midnight(1) + hour * HOUR).locks();
+            locks.lock("job").once_per(period.parse().unwrap())
+        };
+        succeed(job_at("1d", 1)).await;
+        for hour in 2..48 {
+            skip(job_at("1w", hour)).await;
+        }
+    });
+    assert_eq!(log.matches("a name has one schedule").count(), 1, "{log}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn period_takes_the_place_of_another_period() {
     let store = TestStore::new();

@@ -25,7 +25,10 @@ impl<G: Guard> Starter<'_, G> {
             Bar::Replaced => warnings::warn_of_replaced_schedule(name, id, definitions),
             Bar::Inactive => warnings::warn_of_no_catch_up(name, id, self.rules.is_new_edit(definitions)),
             Bar::Edited => {
-                warnings::warn_of_edit(name, id);
+                // A period may be started every hour for a month, so only the start that changes the schedule warns.
+                if self.is_scheduled() || self.rules.is_new_edit(definitions) {
+                    warnings::warn_of_edit(name, id);
+                }
                 self.tell_monitors(Self::note_edit).await;
             }
             Bar::OtherZone => self.tell_monitors(Self::note_zone).await,
@@ -103,6 +106,7 @@ impl<G: Guard> Starter<'_, G> {
         if self.rules.latest(contents).is_some() || self.rules.bar(contents, now).is_some() {
             return;
         }
+        // While starts on two schedules wait, each takes the job back at every poll, which costs a write and a term.
         let Some(definition) = self.rules.define(contents, now) else { return };
         let after_ms = |time: Duration| Some(record::unix_millis(ends_at.min(now + time)));
         if definition.waiting_until_ms < after_ms(WAITING_TTL / 2) {
