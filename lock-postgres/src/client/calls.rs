@@ -19,7 +19,7 @@ use lock_core::runtime::background;
 use lock_core::{Error, Result};
 use lock_sql::spawn_on;
 use tokio::runtime::Handle;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::client::call_queue::{Batch, Call, CallQueue};
 use crate::client::execution::{Outcome, Taken, run_steps};
@@ -29,6 +29,12 @@ use crate::client::reply::Reply;
 use crate::error;
 use crate::layout::batched::to_arrays;
 use crate::layout::statement::{Statement, Value};
+
+/// After a message that took less than this, the next has only one batch, and the others wait for their turns.
+///
+/// Sharing saves round trips, but every shared message has a grant that waits for the disk, and is dearer to parse.
+/// On the server's own host, that costs more than the few milliseconds that it saves.
+const QUICK_MESSAGE: Duration = Duration::from_millis(5);
 
 /// The calls that wait to be sent.
 pub(super) struct Calls {
@@ -42,6 +48,8 @@ struct State {
     queue: CallQueue,
     /// A [`Sender`] exists.
     has_sender: bool,
+    /// The last message took less than [`QUICK_MESSAGE`].
+    was_quick: bool,
 }
 
 impl Calls {
@@ -93,7 +101,9 @@ impl Calls {
         }
         let is_alone = batches.len() == 1;
         let steps: Vec<_> = batches.iter().map(|batch| step_of(batch, is_alone)).collect();
+        let sent = Instant::now();
         let outcomes = run_steps(pooled, taken, &steps).await;
+        let was_quick = sent.elapsed() < QUICK_MESSAGE;
         let mut to_repeat = Vec::new();
         let mut not_run = Vec::new();
         for (mut batch, outcome) in batches.into_iter().zip(outcomes) {
@@ -108,6 +118,7 @@ impl Calls {
             }
         }
         self.update(|state| {
+            state.was_quick = was_quick;
             for batch in to_repeat {
                 state.queue.put_back(batch);
             }
@@ -166,7 +177,9 @@ impl Sender {
         }
         let taken = taken.checked(&mut pooled).await?;
         let commits_may_hang = taken.connection.backend.check.state.has_synchronous_standby;
-        let batches = locked(state).queue.take_message(commits_may_hang);
+        let mut state = locked(state);
+        let batches =
+            if state.was_quick { state.queue.take_turn() } else { state.queue.take_message(commits_may_hang) };
         Ok((pooled, taken, batches))
     }
 }

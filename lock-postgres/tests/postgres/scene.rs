@@ -45,6 +45,8 @@ pub(crate) struct Pause(Transaction<'static, Postgres>);
 
 impl Pause {
     pub(crate) async fn resume(self) {
+        // Batches share a message only after a slow one.
+        tokio::time::sleep(Duration::from_millis(10)).await;
         self.0.rollback().await.unwrap();
     }
 }

@@ -228,6 +228,17 @@ impl CallQueue {
         ranked.into_iter().map(|(_, batch)| batch).collect()
     }
 
+    /// Takes a message with only the batch whose turn it is.
+    pub(super) fn take_turn(&mut self) -> Vec<Batch> {
+        self.remove_cancelled();
+        let Some(mut line) = self.lines.pop_front() else { return Vec::new() };
+        let batch = line.take_batch();
+        if !line.calls.is_empty() {
+            self.lines.push_back(line);
+        }
+        vec![batch]
+    }
+
     /// Takes the first line that has a single call and meets the condition, ahead of its turn.
     pub(super) fn take_single(&mut self, is_suitable: impl Fn(&Statement, &[Value]) -> bool) -> Option<Batch> {
         self.remove_cancelled();

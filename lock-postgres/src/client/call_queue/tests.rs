@@ -59,6 +59,21 @@ fn bursts_take_turns_with_other_lines() {
 }
 
 #[test]
+fn single_turns_serve_the_lines_in_order() {
+    let mut waiting = Waiting::default();
+    waiting.push(&statement("cancelled", Key::Name), 0..2);
+    waiting.callers.clear();
+    waiting.push(&statement("request", Key::Name), 0..MAX_CALLS + 1);
+    waiting.push(&release(), 0..2);
+    for expected in [("request", MAX_CALLS), ("release", 2), ("request", 1)] {
+        let batches = waiting.queue.take_turn();
+        let taken: Vec<_> = batches.iter().map(|batch| (batch.statement.action, batch.entries.len())).collect();
+        assert_eq!(taken, [expected]);
+    }
+    assert!(waiting.queue.take_turn().is_empty());
+}
+
+#[test]
 fn calls_with_one_key_are_sent_in_turn_or_share_an_entry() {
     let mut waiting = Waiting::default();
     waiting.push(&statement("write", Key::Name), ["a", "a", "b"]);
