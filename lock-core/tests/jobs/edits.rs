@@ -217,6 +217,22 @@ fn longer_period_warns_once_however_often_it_is_started() {
     assert_eq!(log.matches("a name has one schedule").count(), 1, "{log}");
 }
 
+#[test]
+fn period_that_loses_its_run_warns_after_a_declaration() {
+    let log = logged(Level::WARN, async {
+        let store = TestStore::new();
+        let job_on = |period: &str, day: u32| {
+            let locks = store.clone().at_time(midnight(day) + HOUR).locks();
+            locks.lock("job").once_per(period.parse().unwrap())
+        };
+        // The run on Saturday 1 May stands for the week that begins two days later.
+        succeed(job_on("1mo", 62)).await;
+        job_on("1w", 63).declare().await.unwrap();
+        skip(job_on("1w", 64)).await;
+    });
+    assert_eq!(log.matches("a name has one schedule").count(), 1, "{log}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn period_takes_the_place_of_another_period() {
     let store = TestStore::new();

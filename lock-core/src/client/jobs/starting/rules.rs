@@ -65,7 +65,10 @@ pub(in crate::client::jobs) enum Bar {
     /// The time belongs to the schedule that this one replaced.
     Predecessor,
     /// A run of another schedule stands for this time, and no operator has replaced that schedule.
-    Edited,
+    Edited {
+        /// That run began within this period, so the period has had its run.
+        is_within_period: bool,
+    },
     /// The period overlaps one that a host in another time zone has run.
     OtherZone,
     /// The period may have run, and lost its record.
@@ -80,7 +83,7 @@ impl Bar {
             Bar::Inactive => "planned before the schedule was declared",
             Bar::Replaced => "its schedule was replaced",
             Bar::Predecessor => "it belongs to the schedule that was replaced",
-            Bar::Edited => "it has run on another schedule",
+            Bar::Edited { .. } => "it has run on another schedule",
             Bar::OtherZone => "it has run in another time zone",
             Bar::Forgotten => "its record may have been dropped",
         }
@@ -286,7 +289,7 @@ impl Rules {
             }
             // On a name with several active schedules, a retired one that is in use again must not yield every day.
             if definition.standing != Standing::Retired || run.started_ms <= definition.changed_ms {
-                return Some(Bar::Edited);
+                return Some(Bar::Edited { is_within_period: run.started() >= interval.start });
             }
         }
         if self.overlapping_run(contents).is_some() {
