@@ -1,4 +1,5 @@
-//! [`Calls`]: sends the concurrent calls of all [batched](crate::layout::batched) statements together.
+//! [`Calls`]: sends the concurrent calls of all [batched](crate::layout::batched) statements, in shared
+//! messages unless the server answers quickly.
 //!
 //! While calls wait, exactly one task waits for a connection. Only when it has one does it take a message from the
 //! queue, so a call never misses a message because it arrived during that wait. If calls remain, or when the next one

@@ -111,32 +111,39 @@ async fn every_kind_of_write_waits_for_the_standby() {
 async fn write_that_shares_a_message_waits_for_the_standby_and_a_read_does_not() {
     let (scene, standby) = &primary_and_standby().await;
     let store = &*scene.store;
-    let holder = scene.hold(Share::Lock).await;
-    // Their releases do not wait for the standby.
-    let [blocker, first, second] =
-        ["blocker", "first", "second"].map(|job| Claim::new(unique_name(job), Duration::from_secs(60)));
-    for short in [&blocker, &first, &second] {
-        short.set_token(Some(grant(store, short).await.number()));
+    // After a quick read, the writes would not share their message.
+    for has_read in [true, false] {
+        let holder = scene.hold(Share::Lock).await;
+        // Their releases do not wait for the standby.
+        let [blocker, first, second] =
+            ["blocker", "first", "second"].map(|job| Claim::new(unique_name(job), Duration::from_secs(60)));
+        for short in [&blocker, &first, &second] {
+            short.set_token(Some(grant(store, short).await.number()));
+        }
+        let mut blocking = store.release(&blocker, Duration::ZERO);
+        let pause = scene.pause(Point::RowWrite, &mut blocking).await;
+        standby.pause();
+        let mut read = store.inspect(holder.name(), Space::Locks);
+        let mut writes = pin!(async {
+            tokio::join!(
+                store.release(&first, Duration::ZERO),
+                store.release(&second, Duration::ZERO),
+                store.request(&holder)
+            )
+        });
+        if has_read {
+            assert!(read.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        }
+        assert!(writes.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        pause.resume().await;
+        if has_read {
+            read.await.unwrap();
+        }
+        assert_waits(scene, "a grant behind releases", &mut writes).await;
+        standby.resume();
+        let (first_release, second_release, requested) = writes.await;
+        first_release.and(second_release).and(requested).unwrap();
     }
-    let mut blocking = store.release(&blocker, Duration::ZERO);
-    let pause = scene.pause(Point::RowWrite, &mut blocking).await;
-    standby.pause();
-    let mut read = store.inspect(holder.name(), Space::Locks);
-    let mut writes = pin!(async {
-        tokio::join!(
-            store.release(&first, Duration::ZERO),
-            store.release(&second, Duration::ZERO),
-            store.request(&holder)
-        )
-    });
-    assert!(read.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
-    assert!(writes.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
-    pause.resume().await;
-    read.await.unwrap();
-    assert_waits(scene, "a grant behind releases", &mut writes).await;
-    standby.resume();
-    let (first_release, second_release, requested) = writes.await;
-    first_release.and(second_release).and(requested).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

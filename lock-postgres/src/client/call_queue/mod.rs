@@ -5,6 +5,7 @@
 //!
 //! A message is filled when a connection is free, and the lines take turns. A message begins with the first line, and adds every other line that fits. A line that still
 //! has calls then goes to the back, so a burst of permits delays a handover by one message, and not until it has ended.
+//! While messages are quick, each has only the first line.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
