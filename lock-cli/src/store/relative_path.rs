@@ -1,7 +1,7 @@
-//! Refuses a relative SQLite path in a setting that travels between directories.
+//! Refuses a relative SQLite path in a variable or a profile.
 //!
-//! Cron starts a job in the home directory, and a person starts it in the application's. With a relative path in a
-//! variable or a profile, each would open its own file, and both would hold the lock. An option is written for one
+//! Cron starts a job in the home directory, and a person starts it in the application's. With a relative path in
+//! a setting that they share, each would open its own file, and both would hold the lock. An option is written for one
 //! command in one directory, so it may have such a path.
 
 use std::path::{self, Path};

@@ -137,7 +137,8 @@ mod tests {
 
     #[test]
     fn write_is_refused_only_if_others_account_for_every_change() -> Result<()> {
-        let (first, second) = (Write::new("a", None, ""), Write::new("b", None, ""));
+        let first = Write::new("a", None, "");
+        let second = Write::new("b", None, "");
         let own = doc! { "_id": "a", "v": &first.version, "at": 7_i64 };
         let foreign = doc! { "_id": "b", "v": "of another client", "at": 8_i64 };
         let decide = |changes| outcomes(&[&first, &second], changes, &[&foreign, &own]);
