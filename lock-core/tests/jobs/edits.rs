@@ -233,6 +233,21 @@ fn period_that_loses_its_run_warns_after_a_declaration() {
     assert_eq!(log.matches("a name has one schedule").count(), 1, "{log}");
 }
 
+#[test]
+fn period_whose_run_has_failed_on_the_old_schedule_warns() {
+    let log = logged(Level::WARN, async {
+        let store = TestStore::new();
+        let job_on = |period: &str, day: u32| {
+            let locks = store.clone().at_time(midnight(day) + HOUR).locks();
+            locks.lock("job").once_per(period.parse().unwrap())
+        };
+        start(job_on("1d", 1)).await.fail("broken").await.unwrap();
+        job_on("1w", 2).declare().await.unwrap();
+        skip(job_on("1w", 3)).await;
+    });
+    assert_eq!(log.matches("a name has one schedule").count(), 1, "{log}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn period_takes_the_place_of_another_period() {
     let store = TestStore::new();

@@ -24,10 +24,10 @@ impl<G: Guard> Starter<'_, G> {
             Bar::Paused => self.tell_monitors(Self::note_pause).await,
             Bar::Replaced => warnings::warn_of_replaced_schedule(name, id, definitions),
             Bar::Inactive => warnings::warn_of_no_catch_up(name, id, self.rules.is_new_edit(definitions)),
-            Bar::Edited { is_within_period } => {
+            Bar::Edited { is_period_done } => {
                 // A period may be started every hour for a month. If it has had its run, only the start that changes
                 // the schedule warns.
-                let has_had_run = is_within_period && !self.is_scheduled();
+                let has_had_run = is_period_done && !self.is_scheduled();
                 if !has_had_run || self.rules.is_new_edit(definitions) {
                     warnings::warn_of_edit(name, id);
                 }

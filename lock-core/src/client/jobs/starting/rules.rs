@@ -66,8 +66,8 @@ pub(in crate::client::jobs) enum Bar {
     Predecessor,
     /// A run of another schedule stands for this time, and no operator has replaced that schedule.
     Edited {
-        /// That run began within this period, so the period has had its run.
-        is_within_period: bool,
+        /// That run began within this period and succeeded, so nothing is lost.
+        is_period_done: bool,
     },
     /// The period overlaps one that a host in another time zone has run.
     OtherZone,
@@ -289,7 +289,8 @@ impl Rules {
             }
             // On a name with several active schedules, a retired one that is in use again must not yield every day.
             if definition.standing != Standing::Retired || run.started_ms <= definition.changed_ms {
-                return Some(Bar::Edited { is_within_period: run.started() >= interval.start });
+                let is_period_done = run.started() >= interval.start && run.has_succeeded();
+                return Some(Bar::Edited { is_period_done });
             }
         }
         if self.overlapping_run(contents).is_some() {
