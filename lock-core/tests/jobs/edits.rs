@@ -248,6 +248,30 @@ fn period_whose_run_has_failed_on_the_old_schedule_warns() {
     assert_eq!(log.matches("a name has one schedule").count(), 1, "{log}");
 }
 
+#[test]
+fn period_warns_once_if_a_later_run_of_the_old_schedule_has_done_its_work() {
+    let log = logged(Level::WARN, async {
+        let store = TestStore::new();
+        let job_on = |name: &str, period: &str, day: u32| {
+            let locks = store.clone().at_time(midnight(day) + HOUR).locks();
+            locks.lock(name).once_per(period.parse().unwrap())
+        };
+        // The week of 29 March stands for April, but April's own run was on the 5th.
+        succeed(job_on("weekly", "1w", 29)).await;
+        succeed(job_on("weekly", "1w", 36)).await;
+        for day in 38..42 {
+            skip(job_on("weekly", "1mo", day)).await;
+        }
+
+        start(job_on("daily", "1d", 1)).await.fail("broken").await.unwrap();
+        succeed(job_on("daily", "1d", 2)).await;
+        for day in 3..7 {
+            skip(job_on("daily", "1mo", day)).await;
+        }
+    });
+    assert_eq!(log.matches("a name has one schedule").count(), 2, "{log}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn period_takes_the_place_of_another_period() {
     let store = TestStore::new();

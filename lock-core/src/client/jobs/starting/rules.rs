@@ -66,7 +66,7 @@ pub(in crate::client::jobs) enum Bar {
     Predecessor,
     /// A run of another schedule stands for this time, and no operator has replaced that schedule.
     Edited {
-        /// That run began within this period and succeeded, so nothing is lost.
+        /// A run has begun within this period and succeeded, so nothing is lost.
         is_period_done: bool,
     },
     /// The period overlaps one that a host in another time zone has run.
@@ -289,7 +289,10 @@ impl Rules {
             }
             // On a name with several active schedules, a retired one that is in use again must not yield every day.
             if definition.standing != Standing::Retired || run.started_ms <= definition.changed_ms {
-                let is_period_done = run.started() >= interval.start && run.has_succeeded();
+                // The substitute is only the nearest run. It can be from the week before, or have failed, while later
+                // runs of the old schedule have done the period's work.
+                let history = History::of(contents, definition);
+                let is_period_done = history.runs().any(|run| run.started() >= interval.start && run.has_succeeded());
                 return Some(Bar::Edited { is_period_done });
             }
         }
