@@ -20,7 +20,8 @@ use lock_core::runtime::background;
 use lock_core::{Error, Result};
 use lock_sql::spawn_on;
 use tokio::runtime::Handle;
-use tokio::time::{Instant, sleep};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::client::call_queue::{Batch, Call, CallQueue};
 use crate::client::execution::{Outcome, Taken, run_steps};
@@ -33,8 +34,8 @@ use crate::layout::statement::{Statement, Value};
 
 /// After a message that took less than this, the next has only one batch, and the others wait for their turns.
 ///
-/// Sharing saves round trips, but every shared message has a grant that waits for the disk, and is dearer to parse.
-/// On the server's own host, that costs more than the few milliseconds that it saves.
+/// Sharing saves round trips, but most shared messages have a grant that waits for the disk, and all are dearer to
+/// parse. On the server's own host, that costs more than the few milliseconds that it saves.
 const QUICK_MESSAGE: Duration = Duration::from_millis(5);
 
 /// The calls that wait to be sent.
@@ -42,6 +43,8 @@ pub(super) struct Calls {
     pool: Arc<Pool>,
     runtime: Handle,
     state: Mutex<State>,
+    /// Wakes the [`Sender`] after a change of the state.
+    changed: Notify,
 }
 
 #[derive(Default)]
@@ -55,7 +58,7 @@ struct State {
 
 impl Calls {
     pub(super) fn new(pool: Arc<Pool>) -> Result<Arc<Calls>> {
-        Ok(Arc::new(Calls { pool, runtime: background()?, state: Mutex::default() }))
+        Ok(Arc::new(Calls { pool, runtime: background()?, state: Mutex::default(), changed: Notify::new() }))
     }
 
     /// Makes one call, and repeats it while its row is locked.
@@ -84,7 +87,11 @@ impl Calls {
     fn update<T>(self: &Arc<Self>, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = locked(&self.state);
         let output = change(&mut state);
-        if state.has_sender || state.queue.is_empty() {
+        if state.has_sender {
+            self.changed.notify_one();
+            return output;
+        }
+        if state.queue.is_empty() {
             return output;
         }
         state.has_sender = true;
@@ -93,6 +100,14 @@ impl Calls {
         let sender = Sender { calls: self.clone(), failing: u64::MAX, error: None };
         spawn_on(&self.runtime, Box::pin(sender.run()));
         output
+    }
+
+    /// Waits while every line gathers calls.
+    async fn gather(&self) {
+        loop {
+            let Some(until) = locked(&self.state).queue.all_gather_until() else { return };
+            drop(timeout_at(until, self.changed.notified()).await);
+        }
     }
 
     /// Sends one message, and answers its calls or returns them to the queue.
@@ -105,6 +120,7 @@ impl Calls {
         let sent = Instant::now();
         let outcomes = run_steps(pooled, taken, &steps).await;
         let was_quick = sent.elapsed() < QUICK_MESSAGE;
+        let statement = batches[0].statement.clone();
         let mut to_repeat = Vec::new();
         let mut not_run = Vec::new();
         for (mut batch, outcome) in batches.into_iter().zip(outcomes) {
@@ -120,6 +136,7 @@ impl Calls {
         }
         self.update(|state| {
             state.was_quick = was_quick;
+            state.queue.end_turn(&statement);
             for batch in to_repeat {
                 state.queue.put_back(batch);
             }
@@ -146,6 +163,7 @@ struct Sender {
 impl Sender {
     async fn run(mut self) {
         let calls = self.calls.clone();
+        calls.gather().await;
         self.failing = locked(&calls.state).queue.arrivals();
         match self.take_message().await {
             Ok((mut pooled, taken, batches)) => {
@@ -179,8 +197,11 @@ impl Sender {
         let taken = taken.checked(&mut pooled).await?;
         let commits_may_hang = taken.connection.backend.check.state.has_synchronous_standby;
         let mut state = locked(state);
-        let batches =
-            if state.was_quick { state.queue.take_turn() } else { state.queue.take_message(commits_may_hang) };
+        let batches = if state.was_quick {
+            state.queue.take_turn(Instant::now() + QUICK_MESSAGE)
+        } else {
+            state.queue.take_message(commits_may_hang)
+        };
         Ok((pooled, taken, batches))
     }
 }

@@ -3,14 +3,18 @@
 //! Each statement has a *line* of calls. A *batch* is the calls from the front of a line that one execution serves. A
 //! message has at most one batch of each line.
 //!
-//! A message is filled when a connection is free, and the lines take turns. A message begins with the first line, and adds every other line that fits. A line that still
-//! has calls then goes to the back, so a burst of permits delays a handover by one message, and not until it has ended.
-//! While messages are quick, each has only the first line.
+//! A message is filled when a connection is free, and the lines take turns. A message begins with the first line, and
+//! adds every other line that fits. A line that still has calls then goes to the back, so a burst of permits delays a
+//! handover by one message, and not until it has ended.
+//!
+//! While messages are quick, each has only one batch. Its line then *gathers* calls until that batch is answered, even
+//! if another connection is free, because the server executes one large batch much faster than several small ones.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use lock_core::kit::ReplySender;
+use tokio::time::Instant;
 
 use crate::client::reply::Reply;
 use crate::layout::statement::{Form, Key, Statement, Value};
@@ -143,11 +147,20 @@ impl Line {
     }
 }
 
+/// A batch from [`CallQueue::take_turn`] that has not been answered.
+struct Turn {
+    statement: Statement,
+    /// After this time, its line stops waiting for the answer. The batch may be waiting for a locked row.
+    due: Instant,
+}
+
 /// The calls that wait for a connection.
 #[derive(Default)]
 pub(super) struct CallQueue {
     /// In the order of their turns. None is empty.
     lines: VecDeque<Line>,
+    /// The latest turn of each statement, if it is in flight.
+    turns: Vec<Turn>,
     arrivals: u64,
 }
 
@@ -229,15 +242,43 @@ impl CallQueue {
         ranked.into_iter().map(|(_, batch)| batch).collect()
     }
 
-    /// Takes a message with only the batch whose turn it is.
-    pub(super) fn take_turn(&mut self) -> Vec<Batch> {
+    /// Takes a message with only the batch whose turn it is. Its line gathers calls until
+    /// [`end_turn`](CallQueue::end_turn), or until the answer is `due`.
+    pub(super) fn take_turn(&mut self, due: Instant) -> Vec<Batch> {
         self.remove_cancelled();
-        let Some(mut line) = self.lines.pop_front() else { return Vec::new() };
+        let position = self.lines.iter().position(|line| self.gathers_until(line).is_none());
+        let Some(mut line) = self.lines.remove(position.unwrap_or(0)) else { return Vec::new() };
         let batch = line.take_batch();
         if !line.calls.is_empty() {
             self.lines.push_back(line);
         }
+        self.end_turn(&batch.statement);
+        self.turns.push(Turn { statement: batch.statement.clone(), due });
         vec![batch]
+    }
+
+    /// Notes that a batch of this statement is no longer in flight.
+    pub(super) fn end_turn(&mut self, statement: &Statement) {
+        self.turns.retain(|turn| !is_same(&turn.statement, statement));
+    }
+
+    /// If every line gathers calls, returns the time at which the first one stops at the latest.
+    pub(super) fn all_gather_until(&self) -> Option<Instant> {
+        let mut earliest: Option<Instant> = None;
+        for line in &self.lines {
+            let until = self.gathers_until(line)?;
+            earliest = Some(earliest.map_or(until, |earliest| earliest.min(until)));
+        }
+        earliest
+    }
+
+    fn gathers_until(&self, line: &Line) -> Option<Instant> {
+        // A full batch gains nothing by waiting.
+        if line.calls.len() >= MAX_CALLS {
+            return None;
+        }
+        let turn = self.turns.iter().find(|turn| is_same(&turn.statement, &line.statement))?;
+        if Instant::now() < turn.due { Some(turn.due) } else { None }
     }
 
     /// Takes the first line that has a single call and meets the condition, ahead of its turn.
@@ -276,12 +317,16 @@ impl CallQueue {
 
     /// Finds the statement's line, or adds an empty one.
     fn position_of(&mut self, statement: &Statement) -> usize {
-        let found = self.lines.iter().position(|line| Arc::ptr_eq(&line.statement.sql, &statement.sql));
+        let found = self.lines.iter().position(|line| is_same(&line.statement, statement));
         found.unwrap_or_else(|| {
             self.lines.push_back(Line { statement: statement.clone(), calls: VecDeque::new(), is_overdue: false });
             self.lines.len() - 1
         })
     }
+}
+
+fn is_same(one: &Statement, other: &Statement) -> bool {
+    Arc::ptr_eq(&one.sql, &other.sql)
 }
 
 #[cfg(test)]

@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use lock_core::kit::{ReplyReceiver, reply_channel};
 
 use super::*;
@@ -21,6 +23,11 @@ impl Waiting {
     /// Takes a message, and returns the action and the number of entries of each batch.
     fn next(&mut self) -> Vec<(&'static str, usize)> {
         self.queue.take_message(true).iter().map(|batch| (batch.statement.action, batch.entries.len())).collect()
+    }
+
+    /// Like [`next`](Waiting::next), for a quick message.
+    fn next_turn(&mut self, due: Instant) -> Vec<(&'static str, usize)> {
+        self.queue.take_turn(due).iter().map(|batch| (batch.statement.action, batch.entries.len())).collect()
     }
 }
 
@@ -66,11 +73,40 @@ fn single_turns_serve_the_lines_in_order() {
     waiting.push(&statement("request", Key::Name), 0..MAX_CALLS + 1);
     waiting.push(&release(), 0..2);
     for expected in [("request", MAX_CALLS), ("release", 2), ("request", 1)] {
-        let batches = waiting.queue.take_turn();
-        let taken: Vec<_> = batches.iter().map(|batch| (batch.statement.action, batch.entries.len())).collect();
-        assert_eq!(taken, [expected]);
+        assert_eq!(waiting.next_turn(Instant::now()), [expected]);
     }
-    assert!(waiting.queue.take_turn().is_empty());
+    assert!(waiting.next_turn(Instant::now()).is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn line_gathers_calls_until_its_turn_is_answered_or_due_or_it_is_full() {
+    let request = statement("request", Key::Name);
+    let due = Instant::now() + Duration::from_millis(5);
+    let mut waiting = Waiting::default();
+    waiting.push(&request, 0..1);
+    assert_eq!(waiting.next_turn(due), [("request", 1)]);
+    waiting.push(&request, 1..3);
+    assert_eq!(waiting.queue.all_gather_until(), Some(due));
+
+    // Another line passes it.
+    waiting.push(&release(), 0..1);
+    assert_eq!(waiting.queue.all_gather_until(), None);
+    assert_eq!(waiting.next_turn(due), [("release", 1)]);
+    assert_eq!(waiting.queue.all_gather_until(), Some(due));
+
+    waiting.queue.end_turn(&request);
+    assert_eq!(waiting.queue.all_gather_until(), None);
+    assert_eq!(waiting.next_turn(due), [("request", 2)]);
+
+    waiting.push(&request, 0..=MAX_CALLS);
+    assert_eq!(waiting.queue.all_gather_until(), None);
+    assert_eq!(waiting.next_turn(due), [("request", MAX_CALLS)]);
+    assert_eq!(waiting.queue.all_gather_until(), Some(due));
+
+    // A batch that hangs must not keep its line behind the others.
+    tokio::time::sleep_until(due).await;
+    waiting.push(&release(), 0..1);
+    assert_eq!(waiting.next_turn(due), [("request", 1)]);
 }
 
 #[test]
