@@ -41,6 +41,8 @@ class Store:
     version: str
     # The value of LEASEHOLD_SERVER, if the kind's default server is another.
     release: str = ""
+    # The value of --ttl.
+    ttl: str = "2s"
 
 
 STORES = {
@@ -54,7 +56,8 @@ STORES = {
     "mysql": Store("mysql", "MySQL", r"9\.", "mysql-9"),
     "nats": Store("nats:3", "NATS", r"2\.15\."),
     "postgres": Store("postgres", "PostgreSQL", r"18\.", "postgres-18"),
-    "redis": Store("redis", "Redis", r"8\.", "redis-8"),
+    # With a shorter TTL, a release never passes the lock to a waiter.
+    "redis": Store("redis", "Redis", r"8\.", "redis-8", ttl="4s"),
     "redlock": Store("redlock", "Redis", r"8\.", "redis-8"),
     "s3": Store("s3", "MinIO", r"2025-"),
     "sqlite": Store("sqlite", "none", ""),
@@ -105,7 +108,8 @@ def install_and_build() -> Path:
 
 def torture(command: Path, store: Store, duration: str, directory: Path) -> Run:
     directory.mkdir()
-    options = ["--serve", store.kind, "--for", duration, "--seed=1", "--history=history.jsonl", "--server-logs=."]
+    options = [f"--serve={store.kind}", f"--for={duration}", f"--ttl={store.ttl}", "--seed=1"]
+    options += ["--history=history.jsonl", "--server-logs=."]
     variables = {**os.environ, "LEASEHOLD_SERVER": store.release}
     with (directory / "output.txt").open("w") as output:
         ended = subprocess.run(
