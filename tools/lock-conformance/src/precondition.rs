@@ -21,10 +21,7 @@ pub(crate) enum Missed {
 impl Missed {
     /// Returns `None` if the failure is a violation.
     pub(crate) fn of(failure: &Failure) -> Option<Missed> {
-        let is_late = |error: &Error| {
-            error.loss() == Some(LossReason::Expired)
-                || matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::Unavailable)
-        };
+        let is_late = |error: &Error| error.loss() == Some(LossReason::Expired) || is_unanswered(error);
         match failure.downcast_ref::<Error>() {
             Some(error) => is_late(error).then(|| Missed::Late(error.to_string())),
             None => failure.downcast_ref().cloned(),
@@ -40,6 +37,19 @@ impl fmt::Display for Missed {
 }
 
 impl std::error::Error for Missed {}
+
+fn is_unanswered(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::Unavailable)
+}
+
+/// Checks the kind of an error that only the store's answer can reveal. Without an answer, the step counts as late.
+pub(crate) fn expect_kind(error: &Error, kind: ErrorKind) -> CaseResult {
+    if error.kind() == kind {
+        return Ok(());
+    }
+    let text = format!("expected {kind:?}, got {error:?}");
+    if is_unanswered(error) { Err(Missed::Late(text).into()) } else { Err(text.into()) }
+}
 
 /// The period in which no queue entry of a case can have lapsed.
 pub(crate) struct QueueOrder {

@@ -140,6 +140,16 @@ fn case_that_never_concludes_fails() {
     assert_eq!((outcome.inconclusive.len(), attempts), (4, 4));
 }
 
+/// Only overload excuses a missing answer, also where the case expects an error.
+#[test]
+fn missing_answer_instead_of_a_refusal_is_judged_by_the_overload() {
+    let case = "renewal::of_a_broken_guard_says_that_it_is_lost_and_does_not_take_it_back";
+    let (outcome, _) = run_with_ttl(case, TTL * 100, |_, data| disturbed(data, Call::Renew, Disturbance::Fail));
+    assert!(has_failed_with(&outcome, "expected Lost"), "{outcome:?}");
+    let was_judged = has_failed_with(&outcome, "the longest overload") || has_failed_with(&outcome, "no conclusion");
+    assert!(was_judged, "{outcome:?}");
+}
+
 /// A longer TTL would hide the delay.
 #[test]
 fn delayed_renewals_fail() {

@@ -11,7 +11,7 @@ use crate::context::{Context, cancel, name, until};
 use crate::ensure::{CaseResult, ensure};
 use crate::factory::Failure;
 use crate::faults::{Call, Disturbance, Faulty};
-use crate::precondition::expect_valid;
+use crate::precondition::{expect_kind, expect_valid};
 use crate::requirement::Requirement;
 
 cases! { "conversion";
@@ -94,7 +94,7 @@ async fn to_a_reader_of_a_broken_lease_is_refused(cx: Context) -> CaseResult {
     let next = cx.claim_of(&job, Share::Read);
     cx.expect_granted(&b, &next).await?;
     let error = writer.downgrade().await.err().ok_or("a broken lease was downgraded")?;
-    ensure!(error.kind() == ErrorKind::Lost, "expected Lost, got {error:?}");
+    expect_kind(&error, ErrorKind::Lost)?;
     cx.expect_holders(&b, &[&next]).await?;
     cx.release_held(&b, &next).await
 }

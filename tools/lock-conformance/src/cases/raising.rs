@@ -10,6 +10,7 @@ use crate::case::cases;
 use crate::context::{Context, name};
 use crate::ensure::{CaseResult, ensure};
 use crate::factory::Failure;
+use crate::precondition::expect_kind;
 use crate::requirement::Requirement;
 
 cases! { "raising";
@@ -143,7 +144,7 @@ async fn beyond_what_a_token_can_follow_is_no_success(cx: Context) -> CaseResult
     let raiser = store.token_raiser().ok_or("only some handles have a token raiser")?;
     match raiser.raise(&claim, u64::MAX).await {
         Ok(answer) => ensure!(answer == RaiseOutcome::Refused, "a raise to u64::MAX was acknowledged"),
-        Err(error) => ensure!(error.kind() == ErrorKind::Protocol, "expected Protocol, got {error:?}"),
+        Err(error) => expect_kind(&error, ErrorKind::Protocol)?,
     }
     ensure!(shown_token(&cx, &store, &claim).await? == number, "a raise that failed changed the token");
     cx.release_held(&store, &claim).await?;

@@ -8,6 +8,7 @@ use crate::case::cases;
 use crate::context::{Context, name};
 use crate::ensure::{CaseResult, ensure};
 use crate::faults::{Call, Disturbance, Faulty};
+use crate::precondition::expect_kind;
 use crate::requirement::Requirement;
 
 cases! { "release";
@@ -127,7 +128,7 @@ async fn of_a_broken_guard_says_that_it_was_lost(cx: Context) -> CaseResult {
     let broken = store.break_lock(&name("job"), &seen, lock_core::BreakMode::Now).await?;
     ensure!(broken.is_some(), "the observed holder was not evicted");
     match guard.release().await {
-        Err(error) => ensure!(error.kind() == ErrorKind::Lost, "expected Lost, got {error:?}"),
+        Err(error) => expect_kind(&error, ErrorKind::Lost)?,
         Ok(()) => return Err("releasing a broken lock succeeded".into()),
     }
     Ok(())

@@ -7,7 +7,7 @@ use lock_core::{BreakMode, Claim, ErrorKind, LockStore, RenewalBatch, RenewalOut
 use crate::case::cases;
 use crate::context::{Context, name};
 use crate::ensure::{CaseResult, check, ensure};
-use crate::precondition::{expect_valid, while_renewed};
+use crate::precondition::{expect_kind, expect_valid, while_renewed};
 use crate::requirement::Requirement;
 
 cases! { "renewal";
@@ -212,7 +212,7 @@ async fn of_a_broken_guard_says_that_it_is_lost_and_does_not_take_it_back(cx: Co
     let seen = store.inspect(&job, Space::Locks).await?.pop().ok_or("a held lock is shown as free")?;
     store.break_lock(&job, &seen, BreakMode::Now).await?.ok_or("the observed holder was not evicted")?;
     let error = guard.renew().await.err().ok_or("renewing a broken lock succeeded")?;
-    ensure!(error.kind() == ErrorKind::Lost, "expected Lost, got {error:?}");
+    expect_kind(&error, ErrorKind::Lost)?;
     cx.expect_free(&store, &job).await
 }
 

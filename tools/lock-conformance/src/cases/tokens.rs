@@ -7,6 +7,7 @@ use lock_core::{BreakMode, ErrorKind, Fault, FencingToken, Space};
 use crate::case::cases;
 use crate::context::{Context, name};
 use crate::ensure::{CaseResult, ensure};
+use crate::precondition::expect_kind;
 use crate::requirement::Requirement;
 
 cases! { "tokens";
@@ -76,7 +77,7 @@ async fn a_new_realm_is_another(cx: Context) -> CaseResult {
         }
         // Where the server decides the realm, it cannot be replaced.
         Err(error) => {
-            ensure!(error.kind() == ErrorKind::InvalidConfig, "new_realm failed: {error:?}");
+            expect_kind(&error, ErrorKind::InvalidConfig)?;
             ensure!(store.realm() == old, "a refused new_realm changed the realm to {}", store.realm());
         }
     }

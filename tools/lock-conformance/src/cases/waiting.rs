@@ -10,6 +10,7 @@ use crate::case::cases;
 use crate::context::{Context, cancel, name};
 use crate::ensure::{CaseResult, check, ensure};
 use crate::factory::Failure;
+use crate::precondition::expect_kind;
 use crate::requirement::Requirement;
 
 cases! { "waiting";
@@ -135,7 +136,7 @@ async fn beyond_its_limit_says_who_holds(cx: Context) -> CaseResult {
     for limit in [Duration::ZERO, cx.ttl / 2] {
         let ended = b.lock("job").wait(limit).acquire().await;
         let error = ended.err().ok_or("a held lock was granted to a waiter")?;
-        ensure!(error.kind() == ErrorKind::Contended, "expected Contended, got {error:?}");
+        expect_kind(&error, ErrorKind::Contended)?;
         let by = error.held_by().and_then(|by| by.holder);
         ensure!(by == Some(holder.holder()), "the holder is {}, but the error names {by:?}", holder.holder());
     }
