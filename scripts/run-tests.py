@@ -111,8 +111,16 @@ class Job:
         return schedule_of(self.name)
 
     @property
+    def is_full(self) -> bool:
+        return "--include-ignored" in self.command
+
+    @property
     def threads(self) -> int:
-        return self.schedule.full_threads if "--include-ignored" in self.command else self.schedule.threads
+        return self.schedule.full_threads if self.is_full else self.schedule.threads
+
+    @property
+    def runs_alone(self) -> bool:
+        return self.schedule.alone or (self.is_full and self.schedule.part == "load")
 
     @property
     def log(self) -> Path:
@@ -500,8 +508,8 @@ def run_and_report(jobs: list[Job], started: float, is_first_tier: bool) -> int:
     LOGS.mkdir(parents=True, exist_ok=True)
     try:
         # The run is limited by CPU. A few more programs than CPUs use the time in which one waits for a TTL.
-        run([job for job in jobs if not job.schedule.alone], CPUS + 1)
-        run([job for job in jobs if job.schedule.alone], 1)
+        run([job for job in jobs if not job.runs_alone], CPUS + 1)
+        run([job for job in jobs if job.runs_alone], 1)
     finally:
         kill_leftovers(jobs)
     leftovers = [leftover for job in jobs for leftover in job.leftovers]

@@ -13,8 +13,9 @@ PACKAGING_PART: Part = "platforms"
 
 @dataclass(frozen=True)
 class Schedule:
+    # In the full tier, a program of the part "load" always runs alone.
     part: Part = "tests"
-    # It loads the whole machine, or needs an idle one.
+    # It loads the whole machine, or needs an idle one, in every tier.
     alone: bool = False
     # Its short leases race the machine. At most one such program per CPU runs at a time.
     real_time: bool = False
@@ -54,7 +55,8 @@ PROGRAMS = {
     "*/conformance": CONFORMANCE,
     # Each call keeps the servers of Kubernetes, S3 and Azure busy for milliseconds.
     "*/*-conformance": Schedule("load", alone=True, real_time=True, threads=6, full_threads=6),
-    "lock-cli/command": Schedule(full_threads=4),
+    # Its fleets and torture runs in the full tier keep dozens of processes busy, which starves other programs' short leases.
+    "lock-cli/command": Schedule("load", full_threads=4),
     "lock-cli/compat": Schedule("releases", released_commands=True),
     "lock-cli/*crowd": SERIAL_LOAD,
     "lock-cli/distant": SERIAL_LOAD,
