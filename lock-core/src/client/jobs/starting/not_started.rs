@@ -34,6 +34,8 @@ impl<G: Guard> Starter<'_, G> {
                 self.tell_monitors(Self::note_edit).await;
             }
             Bar::OtherZone => self.tell_monitors(Self::note_zone).await,
+            // A is replaced by B, and then C starts. The run that stands for C's time is still A's, but C is an edit.
+            Bar::Predecessor if self.rules.is_new_edit(definitions) => self.tell_monitors(Self::note_edit).await,
             Bar::TooLate | Bar::Predecessor => {}
             Bar::Forgotten => {
                 return Err(Error::invalid_config(format!(
