@@ -83,6 +83,9 @@ impl<G: Guard> Starter<'_, G> {
     }
 
     /// Stores an edit whose first start is skipped. Otherwise the old schedule's next time would count as missed.
+    ///
+    /// Two lines that are both skipped for a third schedule's run add a term at each start. After about 24 starts,
+    /// that run's term is dropped, and the period runs once more.
     fn note_edit(&self, contents: &mut Contents) {
         // A loop stores its schedule itself, from the time at which it began.
         if self.rules.trigger == Trigger::Regular && self.rules.is_new_edit(&contents.definitions) {
