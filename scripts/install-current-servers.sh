@@ -15,8 +15,9 @@ from_conda() {
   micromamba create --quiet --yes --prefix "$directory" --override-channels --channel conda-forge "$@"
 }
 
+# There is no lock file, so a date fixes the versions of the dependencies.
 from_npm() {
-  npm install --global --prefix "$directory" --ignore-scripts --no-audit --no-fund "$1"
+  npm install --global --prefix "$directory" --before 2027-01-01 --ignore-scripts --no-audit --no-fund "$1"
 }
 
 # conda-forge has only etcd 3.4.
