@@ -119,11 +119,11 @@ pub enum JobState {
     Paused,
     /// Nothing has failed, but the job has a [run from the future](JobStatus::future_run).
     Future,
+    /// The schedule is [declared](crate::Job::declare), and no planned time has come due yet.
+    New,
     /// Nothing has failed, but hosts keep starting the job on two schedules, which skip each other's runs. Update the
     /// hosts that have the old schedule, or give each job its own name.
     Contested,
-    /// The schedule is [declared](crate::Job::declare), and no planned time has come due yet.
-    New,
 }
 
 impl JobState {
