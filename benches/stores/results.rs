@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::field::Field;
 use crate::idle::IdleCosts;
-use crate::store::{Client, LEASEHOLD, Part, Store};
+use crate::store::{Client, Part, Store};
 use crate::turns::{Outcome, Schedule, Turn, median};
 
 /// The figures of one run. The file is rewritten after every workload, so an interruption loses little.
@@ -52,23 +52,13 @@ impl Results {
             processes.map(|count| format!(", {count} processes")).unwrap_or_default(),
             round_trip_ms(field).map(|delay| format!(", {delay} ms round trip")).unwrap_or_default(),
         );
-        let ours = outcomes
-            .iter()
-            .find(|(client, _)| client.name == LEASEHOLD.name)
-            .and_then(|(_, turns)| turns.as_ref().ok());
-        for (client, turns) in &outcomes {
-            let mut row = new_row(field, part.name(), *client);
+        for (client, turns) in outcomes {
+            let mut row = new_row(field, part.name(), client);
             if processes.is_some() {
                 row["processes"] = json!(processes);
                 row["counter"] = json!(field.deployment.counter.as_ref().map(|counter| counter.source));
             }
-            let mut turns = turns.clone();
-            for (turn, ours) in turns.iter_mut().flatten().zip(ours.into_iter().flatten()) {
-                if client.name != LEASEHOLD.name {
-                    turn.insert("speedup", ours["rate"] / turn["rate"]);
-                }
-            }
-            self.push(row, (*client, turns));
+            self.push(row, (client, turns));
         }
         self.save()
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use crate::contender::Reason;
-use crate::store::Client;
+use crate::store::{Client, LEASEHOLD};
 
 /// The figures of one turn.
 pub(crate) type Turn = BTreeMap<&'static str, f64>;
@@ -27,6 +27,10 @@ pub(crate) const WARM_UP_STEP: Duration = Duration::from_millis(250);
 
 /// A workload gets no further turn once its turns have taken this long per client.
 const TIME_PER_CLIENT: Duration = Duration::from_secs(30);
+
+/// A client's highest ratio may be this many times its lowest. `scripts/performance/figures.py` has the same limit.
+const MAX_SPREAD: f64 = 4.0 / 3.0;
+const MAX_REPEATS: usize = 3;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Schedule {
@@ -62,17 +66,42 @@ impl Schedule {
         }
     }
 
-    /// Gives each entrant up to `count` turns. The order alternates, so that drift in the machine's speed affects all
-    /// alike.
+    /// Gives each entrant up to `count` turns. A client whose ratios to leasehold disagree is measured again.
     pub(crate) fn take_turns<T>(
         self,
         count: usize,
         entrants: &mut [Entrant<T>],
         mut turn: impl FnMut(&mut T) -> Result<Turn, Reason>,
     ) -> Vec<Outcome> {
+        let everyone = (0..entrants.len()).collect();
+        let mut turns = self.alternate(count, entrants, everyone, &mut turn);
+        for _ in 0..MAX_REPEATS {
+            let noisy: Vec<_> = (0..entrants.len()).filter(|&index| is_noisy(&turns[index])).collect();
+            if noisy.is_empty() || self.check_time().is_err() {
+                break;
+            }
+            let order = position_of_leasehold(entrants).into_iter().chain(noisy.iter().copied()).collect();
+            let mut repeated = self.alternate(count, entrants, order, &mut turn);
+            for index in noisy {
+                turns[index] = std::mem::take(&mut repeated[index]);
+            }
+        }
+        let outcome =
+            |((client, state), turns): (&Entrant<T>, _)| (*client, state.as_ref().map(|_| turns).map_err(Clone::clone));
+        entrants.iter().zip(turns).map(outcome).collect()
+    }
+
+    /// Returns each entrant's turns. Only those in `order` take part. The order alternates, so that drift in the
+    /// machine's speed affects all alike.
+    fn alternate<T>(
+        self,
+        count: usize,
+        entrants: &mut [Entrant<T>],
+        mut order: Vec<usize>,
+        turn: &mut impl FnMut(&mut T) -> Result<Turn, Reason>,
+    ) -> Vec<Vec<Turn>> {
         let mut turns = vec![Vec::new(); entrants.len()];
-        let mut order: Vec<_> = (0..entrants.len()).collect();
-        let enough = Instant::now() + TIME_PER_CLIENT * entrants.len() as u32;
+        let enough = Instant::now() + TIME_PER_CLIENT * order.len() as u32;
         for _ in 0..count {
             for &index in &order {
                 let (_, entrant) = &mut entrants[index];
@@ -87,8 +116,29 @@ impl Schedule {
             }
             order.reverse();
         }
-        let outcome =
-            |((client, state), turns): (&Entrant<T>, _)| (*client, state.as_ref().map(|_| turns).map_err(Clone::clone));
-        entrants.iter().zip(turns).map(outcome).collect()
+        if let Some(ours) = position_of_leasehold(entrants) {
+            add_speedups(&mut turns, ours);
+        }
+        turns
     }
+}
+
+fn position_of_leasehold<T>(entrants: &[Entrant<T>]) -> Option<usize> {
+    entrants.iter().position(|(client, state)| client.name == LEASEHOLD.name && state.is_ok())
+}
+
+/// Adds leasehold's ratio to each turn of the other clients.
+fn add_speedups(turns: &mut [Vec<Turn>], ours: usize) {
+    let our_rates: Vec<_> = turns[ours].iter().map(|turn| turn["rate"]).collect();
+    for (_, theirs) in turns.iter_mut().enumerate().filter(|(index, _)| *index != ours) {
+        for (turn, our_rate) in theirs.iter_mut().zip(&our_rates) {
+            turn.insert("speedup", our_rate / turn["rate"]);
+        }
+    }
+}
+
+fn is_noisy(turns: &[Turn]) -> bool {
+    let ratios = || turns.iter().filter_map(|turn| turn.get("speedup")).copied();
+    let lowest = ratios().fold(f64::INFINITY, f64::min);
+    ratios().any(|ratio| ratio > lowest * MAX_SPREAD)
 }

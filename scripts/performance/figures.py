@@ -14,6 +14,8 @@ SIZES = [16, 64]
 FEW_ROUNDS = 3
 # A lock counts as fair if no wait is longer than this many rounds.
 MAX_WAIT = 3
+# The benchmark repeats a workload if its highest ratio is more than this many times its lowest.
+MAX_SPREAD = 4 / 3
 
 
 def values(row: Row | None, figure: str) -> list[float]:
@@ -64,6 +66,12 @@ def with_range(row: Row | None, figure: str, show: Format) -> str:
     """The median, and the range of the turns if there are several."""
     found = values(row, figure)
     return median(row, figure, show) + (f" ({show(min(found))}–{show(max(found))})" if len(found) > 1 else "")
+
+
+def is_noisy(row: Row | None) -> bool:
+    """Whether its ratios disagree too much to be published."""
+    ratios = values(row, "speedup")
+    return bool(ratios) and max(ratios) > min(ratios) * MAX_SPREAD
 
 
 def longest_wait(row: Row | None) -> str:

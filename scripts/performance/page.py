@@ -24,6 +24,7 @@ from figures import (
     find,
     grouped,
     hundredths,
+    is_noisy,
     joined,
     longest_wait,
     median,
@@ -83,6 +84,10 @@ def rate_table(rows: list[Row]) -> str:
     return table(["Store", *(f"{size} processes" for size in SIZES), "Longest wait", *CYCLES], lines)
 
 
+def ratio(row: Row | None) -> str:
+    return "noisy" if is_noisy(row) else with_range(row, "speedup", hundredths)
+
+
 def peer_table(rows: list[Row]) -> str:
     """leasehold's ratio to each other client."""
     lines = []
@@ -91,8 +96,8 @@ def peer_table(rows: list[Row]) -> str:
             if client == "leasehold":
                 continue
             fleets, cycles = workloads(own)
-            fleet_ratios = [with_range(row, "speedup", hundredths) for row in fleets]
-            cycle_ratios = [with_range(row, "speedup", hundredths) for row in cycles]
+            fleet_ratios = [ratio(row) for row in fleets]
+            cycle_ratios = [ratio(row) for row in cycles]
             lines.append([store, client, *fleet_ratios, longest_waits(fleets), *cycle_ratios])
     return table(["Store", "Other lock", *(f"{size} processes" for size in SIZES), "Its longest wait", *CYCLES], lines)
 

@@ -10,6 +10,7 @@ from figures import (
     Row,
     find,
     hundredths,
+    is_noisy,
     select,
     values,
     with_range,
@@ -31,8 +32,6 @@ AT_LEAST: list[Aim] = [
     ("etcd against the Lock RPC, 16 processes", "etcd", "lock-rpc", 16, "speedup", 0.9),
     ("MariaDB against GET_LOCK, 16 processes", "mysql", "get-lock", 16, "speedup", 0.7),
 ]
-# A ratio whose range is wider than this share of its median says little.
-MAX_SPREAD = 0.15
 # Noise rarely costs this much in every turn.
 MAX_SLOWDOWN = 0.05
 QUEUED_STORES = [
@@ -63,7 +62,7 @@ def aims(rows: list[Row]) -> Iterator[str]:
 
 def extremes(rows: list[Row]) -> Iterator[str]:
     for part, workload in [("fleet", "fleet"), ("serial", "1 task"), ("names", "64 tasks")]:
-        compared = [row for row in select(rows, part=part) if values(row, "speedup")]
+        compared = [row for row in select(rows, part=part) if values(row, "speedup") and not is_noisy(row)]
         compared.sort(key=lambda row: statistics.median(values(row, "speedup")))
         for label, row in zip(["worst", "best"], compared[:1] + compared[-1:], strict=False):
             size = f", {row['processes']} processes" if part == "fleet" else ""
@@ -73,8 +72,7 @@ def extremes(rows: list[Row]) -> Iterator[str]:
 
 def uncertain(rows: list[Row]) -> Iterator[str]:
     for row in rows:
-        ratios = values(row, "speedup")
-        if ratios and max(ratios) - min(ratios) > MAX_SPREAD * statistics.median(ratios):
+        if is_noisy(row):
             size = f" of {row['processes']}" if "processes" in row else ""
             ratio = with_range(row, "speedup", hundredths)
             yield f"{row['store_title']} against {row['client_title']}, {row['part']}{size}: {ratio}"
@@ -89,7 +87,7 @@ def slower(baseline: list[Row]) -> Iterator[str]:
 
 
 def render(rows: list[Row], baseline: list[Row]) -> str:
-    wide = [f"Ratios with a range above {MAX_SPREAD:.0%}:", *(list(uncertain(rows)) or ["none"])]
+    wide = ["Ratios that are too noisy to publish:", *(list(uncertain(rows)) or ["none"])]
     lines = ["Aims:", *aims(rows), "", *wide, "", "leasehold's ratios, for the README:", *extremes(rows)]
     if baseline:
         lines += ["", f"More than {MAX_SLOWDOWN:.0%} slower than the baseline in every turn:"]
