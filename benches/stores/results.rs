@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::field::Field;
 use crate::idle::IdleCosts;
 use crate::store::{Client, Part, Store};
-use crate::turns::{Outcome, Schedule, Turn, median};
+use crate::turns::{Outcome, Schedule, Turn, is_noisy, median};
 
 /// The figures of one run. The file is rewritten after every workload, so an interruption loses little.
 pub(crate) struct Results {
@@ -79,6 +79,9 @@ impl Results {
     fn push(&mut self, mut row: Value, (client, turns): Outcome) {
         match turns {
             Ok(mut turns) => {
+                if is_noisy(&turns) {
+                    row["noisy"] = json!(true);
+                }
                 for figure in turns.iter_mut().flat_map(Turn::values_mut) {
                     *figure = rounded(*figure);
                 }

@@ -28,7 +28,7 @@ pub(crate) const WARM_UP_STEP: Duration = Duration::from_millis(250);
 /// A workload gets no further turn once its turns have taken this long per client.
 const TIME_PER_CLIENT: Duration = Duration::from_secs(30);
 
-/// A client's highest ratio may be this many times its lowest. `scripts/performance/figures.py` has the same limit.
+/// A client's highest ratio may be this many times its lowest.
 const MAX_SPREAD: f64 = 4.0 / 3.0;
 const MAX_REPEATS: usize = 3;
 
@@ -137,7 +137,8 @@ fn add_speedups(turns: &mut [Vec<Turn>], ours: usize) {
     }
 }
 
-fn is_noisy(turns: &[Turn]) -> bool {
+/// Whether the ratios disagree too much to be published.
+pub(crate) fn is_noisy(turns: &[Turn]) -> bool {
     let ratios = || turns.iter().filter_map(|turn| turn.get("speedup")).copied();
     let lowest = ratios().fold(f64::INFINITY, f64::min);
     ratios().any(|ratio| ratio > lowest * MAX_SPREAD)

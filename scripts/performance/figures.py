@@ -14,8 +14,6 @@ SIZES = [16, 64]
 FEW_ROUNDS = 3
 # A lock counts as fair if no wait is longer than this many rounds.
 MAX_WAIT = 3
-# The benchmark repeats a workload if its highest ratio is more than this many times its lowest.
-MAX_SPREAD = 4 / 3
 
 
 def values(row: Row | None, figure: str) -> list[float]:
@@ -69,9 +67,8 @@ def with_range(row: Row | None, figure: str, show: Format) -> str:
 
 
 def is_noisy(row: Row | None) -> bool:
-    """Whether its ratios disagree too much to be published."""
-    ratios = values(row, "speedup")
-    return bool(ratios) and max(ratios) > min(ratios) * MAX_SPREAD
+    """Whether the benchmark found that its ratios disagree too much to be published."""
+    return row is not None and "noisy" in row
 
 
 def longest_wait(row: Row | None) -> str:
