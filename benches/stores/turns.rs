@@ -83,7 +83,10 @@ impl Schedule {
             let order = position_of_leasehold(entrants).into_iter().chain(noisy.iter().copied()).collect();
             let mut repeated = self.alternate(count, entrants, order, &mut turn);
             for index in noisy {
-                turns[index] = std::mem::take(&mut repeated[index]);
+                // A repeat that a time limit cut short would look steadier than it is.
+                if repeated[index].len() >= turns[index].len() {
+                    turns[index] = std::mem::take(&mut repeated[index]);
+                }
             }
         }
         let outcome =
